@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow};
 use euston_api::local_path::{Directory, is_ephemeral, is_excluded_from_backups};
 use euston_api::volumes::is_for;
+use euston_client::Api;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use kube::ResourceExt;
 use kube::api::ListParams;
-use kube::{Api, ResourceExt};
 use tokio::runtime::Handle;
 use tokio_util::io::ReaderStream;
 
@@ -49,7 +50,11 @@ impl VolumeSource {
         let volumes = Api::<PersistentVolume>::all(client.clone())
             .list(&all)
             .await?;
-        let volumes: HashMap<_, _> = volumes.iter().map(|one| (one.name_any(), one)).collect();
+        let volumes: HashMap<_, _> = volumes
+            .items
+            .iter()
+            .map(|one| (one.name_any(), one))
+            .collect();
         let describe = |claim: &PersistentVolumeClaim| {
             let volume = volumes.get(claim.spec.as_ref()?.volume_name.as_ref()?)?;
             let state = match Directory::of(volume) {
@@ -66,7 +71,7 @@ impl VolumeSource {
                 reason: None,
             })
         };
-        Ok(claims.iter().filter_map(describe).collect())
+        Ok(claims.items.iter().filter_map(describe).collect())
     }
 
     /// Blocks. A volume that cannot be read is recorded as missing; only the output's failure is an error.

@@ -12,12 +12,13 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use euston_apiserver::encryption::Encryption;
+use euston_client::Api;
 use euston_tls::{Certificate, HttpsClient, PeerCertificate, Phase, Rotation};
 use futures::StreamExt;
 use http::{Method, StatusCode};
 use k8s_openapi::api::core::v1::{ConfigMap, Node};
+use kube::ResourceExt;
 use kube::api::ListParams;
-use kube::{Api, ResourceExt};
 use raft_store::{Compare, CompareOp, KeyRange, Op, Store, Txn};
 use serde::Deserialize;
 
@@ -228,7 +229,7 @@ impl Service {
             format!("the ConfigMap {namespace}/kube-root-ca.crt lacks the new CA")
         };
         let maps = maps.list(&published).await?;
-        Ok(maps.iter().filter(is_stale).map(describe).collect())
+        Ok(maps.items.iter().filter(is_stale).map(describe).collect())
     }
 
     /// Takes at most one step towards `goal`. The inner error is a refusal.

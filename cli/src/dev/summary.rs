@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
+use euston_client::Api;
 use euston_images::Pushed;
 use k8s_openapi::api::core::v1::Service;
-use kube::{Api, Client};
+use kube::Client;
 use serde::Serialize;
 
 use super::args::DevArgs;

@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
+use euston_client::Api;
 use euston_images::{Bundle, Digest, Keyring, Layout, Puller, Reference};
 use k8s_openapi::api::core::v1::Node;
-use kube::api::{Api, ListParams};
+use kube::api::ListParams;
 
 use super::check::SpinReport;
 use super::docker_login;

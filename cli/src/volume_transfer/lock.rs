@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use euston_api::local_path::{Directory, TRANSFER, Transfer};
-use euston_client::errors;
+use euston_client::{Api, errors};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::api::PostParams;
-use kube::{Api, Client, ResourceExt};
+use kube::{Client, ResourceExt};
 
 /// After a server dies during a transfer, the volume's pods wait this long at most.
 const DURATION: SignedDuration = SignedDuration::from_secs(30);

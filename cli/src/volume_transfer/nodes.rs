@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
 use euston_api::local_path::Directory;
+use euston_client::Api;
 use euston_tls::{ClientBody, HttpsClient};
 use euston_volumes::{RESULT_OK, RESULT_TRAILER, Status, Summary};
 use futures::stream::BoxStream;
@@ -14,7 +15,7 @@ use http::{Method, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use k8s_openapi::api::core::v1::Node;
-use kube::{Api, Client};
+use kube::Client;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
 

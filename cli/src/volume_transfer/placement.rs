@@ -4,11 +4,12 @@ use std::cmp::Reverse;
 
 use euston_api::placement::{NodeTerms, is_tolerated};
 use euston_api::volumes::{local_path_node, pod_claims};
+use euston_client::Api;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, PodSpec};
 use kube::api::ListParams;
-use kube::{Api, Client, ResourceExt};
+use kube::{Client, ResourceExt};
 
 use super::pods;
 
@@ -84,11 +85,11 @@ impl PlacementInputs {
         let jobs = Api::<CronJob>::namespaced(client.clone(), &namespace);
         let pods = pods::using(client, claim).await?.into_iter();
         let mut specs: Vec<PodSpec> = pods.filter_map(|pod| pod.spec).collect();
-        let deployments = deployments.list(&all).await?.into_iter();
+        let deployments = deployments.list(&all).await?.items.into_iter();
         specs.extend(deployments.filter_map(|one| one.spec.template.spec));
-        let jobs = jobs.list(&all).await?.into_iter();
+        let jobs = jobs.list(&all).await?.items.into_iter();
         specs.extend(jobs.filter_map(|one| one.spec.job_template.spec?.template.spec));
-        let sets = sets.list(&all).await?.into_iter();
+        let sets = sets.list(&all).await?.items.into_iter();
         let sets = sets.filter_map(|set| Workload::of_set(set, &name));
         let mut workloads: Vec<_> = specs.into_iter().map(Workload::of).chain(sets).collect();
         workloads.retain(|workload| workload.claims.contains(&name));

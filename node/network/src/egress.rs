@@ -7,6 +7,7 @@ use crate::netpolicy::{Flow, NetPolicies, Peer, Protocol, guarded, unless_revoke
 use crate::outside::{EgressClient, Limits};
 use crate::policy;
 use crate::traffic::Observer;
+use futures::future::BoxFuture;
 use http::uri::Scheme;
 use http::{Request, Response, StatusCode};
 use std::net::SocketAddr;
@@ -22,38 +23,44 @@ pub(crate) struct Egress {
 
 impl Egress {
     /// Sends a request to a Service endpoint that is not a pod.
-    pub(crate) async fn to_endpoint(
+    #[inline(never)]
+    pub(crate) fn to_endpoint(
         &self,
         to: SocketAddr,
         request: Request<Body>,
         limits: Limits,
-    ) -> Result<Response<Body>, SendError> {
-        let flow = Flow {
-            from: sender(&request),
-            to: Peer::Address(to.ip()),
-            port: to.port(),
-            protocol: Protocol::Tcp,
-        };
-        self.policies.admit(&flow).await?;
-        let sending = self.client.send_trusted(to, request, limits);
-        let outcome = self.watched(flow.clone(), sending).await;
-        self.observer
-            .count_external(&flow.from, &to.ip().to_string(), &outcome);
-        outcome
+    ) -> BoxFuture<'_, Result<Response<Body>, SendError>> {
+        Box::pin(async move {
+            let flow = Flow {
+                from: sender(&request),
+                to: Peer::Address(to.ip()),
+                port: to.port(),
+                protocol: Protocol::Tcp,
+            };
+            self.policies.admit(&flow).await?;
+            let sending = self.client.send_trusted(to, request, limits);
+            let outcome = self.watched(flow.clone(), sending).await;
+            self.observer
+                .count_external(&flow.from, &to.ip().to_string(), &outcome);
+            outcome
+        })
     }
 
     /// Sends a request out of the cluster.
-    pub(crate) async fn to_host(
+    #[inline(never)]
+    pub(crate) fn to_host(
         &self,
         request: Request<Body>,
         limits: Limits,
-    ) -> Result<Response<Body>, SendError> {
-        let from = sender(&request);
-        let host = request.uri().host().unwrap_or_default();
-        let host = host.trim_end_matches('.').to_ascii_lowercase();
-        let outcome = self.send_outside(request, limits).await;
-        self.observer.count_external(&from, &host, &outcome);
-        outcome
+    ) -> BoxFuture<'_, Result<Response<Body>, SendError>> {
+        Box::pin(async move {
+            let from = sender(&request);
+            let host = request.uri().host().unwrap_or_default();
+            let host = host.trim_end_matches('.').to_ascii_lowercase();
+            let outcome = self.send_outside(request, limits).await;
+            self.observer.count_external(&from, &host, &outcome);
+            outcome
+        })
     }
 
     async fn send_outside(

@@ -10,33 +10,40 @@ use crate::http::serve::{deadline, refused};
 use crate::image::Linked;
 use crate::image::handlers::Message;
 use crate::state::Limited;
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-pub(crate) async fn handle(shared: &Arc<Shared>, message: Message) -> Result<(), HandleError> {
-    let token = shared.guests.token();
-    if shared.closing.load(Ordering::SeqCst) {
-        return Err(HandleError::Stopped);
-    }
-    let deadline = deadline(shared);
-    let (permits, ticket) = shared
-        .gate
-        .fresh(shared, Origin::External, deadline)
-        .await?;
-    shared.requests.fetch_add(1, Ordering::Relaxed);
-    let (sender, result) = tokio::sync::oneshot::channel();
-    let shared = Arc::clone(shared);
-    drop(task::spawn(Arc::clone(&shared.cpu), async move {
-        let _held = (permits, token);
-        let guest = Metered::new(run(&shared, ticket, message), Arc::clone(&shared.cpu));
-        let _ = sender.send(tokio::select! {
+#[inline(never)]
+pub(crate) fn handle(
+    shared: &Arc<Shared>,
+    message: Message,
+) -> BoxFuture<'_, Result<(), HandleError>> {
+    Box::pin(async move {
+        let token = shared.guests.token();
+        if shared.closing.load(Ordering::SeqCst) {
+            return Err(HandleError::Stopped);
+        }
+        let deadline = deadline(shared);
+        let (permits, ticket) = shared
+            .gate
+            .fresh(shared, Origin::External, deadline)
+            .await?;
+        shared.requests.fetch_add(1, Ordering::Relaxed);
+        let (sender, result) = tokio::sync::oneshot::channel();
+        let shared = Arc::clone(shared);
+        drop(task::spawn(Arc::clone(&shared.cpu), async move {
+            let _held = (permits, token);
+            let guest = Metered::new(run(&shared, ticket, message), Arc::clone(&shared.cpu));
+            let _ = sender.send(tokio::select! {
             biased;
             () = shared.kill.cancelled() => Err(HandleError::Stopped),
             result = guest => result,
             () = task::watchdog(tokio::time::sleep_until(deadline)) => Err(HandleError::Timeout(shared.request_timeout)),
         });
-    }));
-    result.await.unwrap_or(Err(HandleError::Stopped))
+        }));
+        result.await.unwrap_or(Err(HandleError::Stopped))
+    })
 }
 
 async fn run(shared: &Shared, ticket: Option<Ticket>, message: Message) -> Result<(), HandleError> {

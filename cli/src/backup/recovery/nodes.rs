@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use euston_api::local_path::is_ephemeral;
 use euston_api::volumes::{self, local_path_node};
-use euston_client::{Backoff, EventRecorder, EventType, reference};
+use euston_client::{Api, Backoff, EventRecorder, EventType, reference};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use kube::ResourceExt;
 use kube::api::{DeleteParams, Patch, PatchParams};
-use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use super::marker::Marker;

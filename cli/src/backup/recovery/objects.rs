@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use anyhow::{Context, ensure};
 use euston_api::labels::NAMESPACE_NODE_LEASE;
 use euston_api::volumes;
-use euston_client::errors;
+use euston_client::{Api, errors};
 use futures::StreamExt;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{
     DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions,
 };
-use kube::{Api, Client, Resource, ResourceExt};
+use kube::{Client, Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -42,7 +42,12 @@ impl Objects {
             version.is_some_and(|version| version > self.revision)
         };
         let all = leases.list(&ListParams::default()).await?;
-        Ok(all.iter().filter(is_renewed).map(Lease::name_any).collect())
+        Ok(all
+            .items
+            .iter()
+            .filter(is_renewed)
+            .map(Lease::name_any)
+            .collect())
     }
 
     pub(super) async fn list<K: Object>(&self) -> anyhow::Result<Vec<K>> {

@@ -13,13 +13,12 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use euston_api::local_path::{Directory, set_created};
 use euston_api::volumes::pod_claims;
-use euston_client::{Backoff, EventRecorder, EventType};
+use euston_client::{Api, Backoff, EventRecorder, EventType};
 use euston_volumes::Status;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::{
     Node, ObjectReference, PersistentVolume, PersistentVolumeClaim, Pod,
 };
-use kube::Api;
 use kube::api::ObjectMeta;
 use tokio_util::io::ReaderStream;
 

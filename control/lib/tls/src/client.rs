@@ -12,8 +12,8 @@ use hyper::body::Incoming;
 use hyper_rustls::{
     DefaultServerNameResolver, HttpsConnector, HttpsConnectorBuilder, ResolveServerName,
 };
-use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::{Client, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
@@ -221,12 +221,21 @@ impl HttpsClient {
     }
 }
 
+/// Not `async`, so that hyper's client is compiled in this crate instead of in each one that polls [`send`].
+#[inline(never)]
+fn start(
+    client: &Client<BoundedConnect, ClientBody>,
+    request: Request<ClientBody>,
+) -> ResponseFuture {
+    client.request(request)
+}
+
 async fn send(
     client: &Client<BoundedConnect, ClientBody>,
     request: Request<ClientBody>,
 ) -> Result<Response<Incoming>, SendError> {
     let (method, uri) = (request.method().clone(), request.uri().to_string());
-    client.request(request).await.map_err(|source| SendError {
+    start(client, request).await.map_err(|source| SendError {
         method,
         uri,
         source,

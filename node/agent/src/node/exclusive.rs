@@ -5,11 +5,11 @@
 
 use super::{LEASE_EVERY, LEASE_NAMESPACE, LocalNode, retry};
 use crate::config::AgentConfig;
+use euston_client::Api;
 use euston_heartbeat::agent_address;
 use euston_tls::Trust;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Node as ApiNode;
-use kube::Api;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::{Mutex, watch};

@@ -10,10 +10,10 @@ use euston_api::owners;
 use euston_api::volumes::{
     BIND_COMPLETED, LOCAL_PATH, PodClaim, annotation, is_for, local_path_node, pod_claims,
 };
+use euston_client::Api;
 use k8s_openapi::api::core::v1::{
     HostPathVolumeSource, PersistentVolume, PersistentVolumeClaim, Pod, PodSpec,
 };
-use kube::Api;
 use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -5,10 +5,10 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use euston_client::Api;
 use euston_runtime::disk::on_disk;
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{Pod, PodSpec, ServiceAccount, Volume};
-use kube::Api;
 use kube::api::PostParams;
 use serde::Deserialize;
 use std::collections::HashMap;
@@ -172,7 +172,7 @@ async fn request(
     let _turn = TURNS.acquire().await;
     let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), namespace);
     let made = accounts
-        .create_token_request(account, &PostParams::default(), &ask)
+        .create_subresource::<_, TokenRequest>("token", account, &PostParams::default(), &ask)
         .await
         .map_err(|error| {
             format!("cannot get a token of the service account {namespace}/{account}: {error}")

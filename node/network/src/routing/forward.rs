@@ -54,7 +54,9 @@ impl Forwarder {
             Location::Outside if self.topology.is_pod(to.ip()) => {
                 Box::pin(self.to_pod(to, request)).await
             }
-            Location::Outside => Box::pin(self.egress.to_endpoint(to, request, limits(options)))
+            Location::Outside => self
+                .egress
+                .to_endpoint(to, request, limits(options))
                 .await
                 .map_err(Undelivered::Failed),
         }

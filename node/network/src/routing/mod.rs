@@ -194,7 +194,7 @@ impl Router {
                     Box::pin(self.balancer.send(&service, entry, request, options)).await
                 }
                 Resolved::Ip(ip) if let Some(to) = self.table.on_host(ip, port) => {
-                    Box::pin(self.egress.to_endpoint(to, request, limits(options))).await
+                    self.egress.to_endpoint(to, request, limits(options)).await
                 }
                 Resolved::Ip(_) | Resolved::Outside => {
                     let permit = self
@@ -209,7 +209,7 @@ impl Router {
                     if let Some(name) = alias {
                         request = redirect(request, &format!("{name}:{port}"))?;
                     }
-                    let response = Box::pin(self.egress.to_host(request, limits(options))).await?;
+                    let response = self.egress.to_host(request, limits(options)).await?;
                     Ok(response.map(|body| match body.is_end_stream() {
                         true => body,
                         false => holding(body, permit),
@@ -260,7 +260,7 @@ impl Router {
             BackendProtocol::declare(service.def.protocol_of(*port), &mut request);
             let request = redirect(request, &format!("{}:{port}", host.trim_end_matches('.')))?;
             let limits = limits(SendOptions::default());
-            return Box::pin(self.egress.to_host(request, limits)).await;
+            return self.egress.to_host(request, limits).await;
         }
         let mut ports = service.def.ports.iter();
         let index = ports.position(|known| match port {

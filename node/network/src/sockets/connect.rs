@@ -11,6 +11,7 @@ use crate::table::names::BROKER_ADDRESS;
 use crate::table::{Endpoint, InFlight, Location, Scope, Service, Tried, Use};
 use crate::{migration, policy};
 use euston_platform::descriptors::{self, Class};
+use futures::future::BoxFuture;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -38,61 +39,64 @@ pub(crate) struct LoadGuard {
 impl SocketRouter {
     /// Connects from a pod of this node to itself, another pod, a Service's address or an external
     /// host. `from` is the socket's bound address, if any.
-    pub(crate) async fn connect(
-        &self,
-        caller: &Caller,
+    #[inline(never)]
+    pub(crate) fn connect<'a>(
+        &'a self,
+        caller: &'a Caller,
         from: Option<SocketAddr>,
         to: SocketAddr,
-    ) -> io::Result<Stream> {
-        let ports = self.sockets.enter(caller.ip);
-        let port = from.map_or_else(|| ports.any_port(), |from| from.port());
-        let ip = to.ip().to_canonical();
-        let client = Client {
-            from: SocketAddr::new(source(caller.ip, from.map(|from| from.ip()), ip), port),
-            sender: self.policies.peer(caller.ip),
-            pod: Some(&ports),
-        };
-        if ip.is_loopback() || ip == caller.ip {
-            return self.local.to_own(&ports, &client, to).await;
-        }
-        if let Some(service) = self.table.by_cluster_ip(ip) {
-            let index = service.port_index(to.port());
-            let index = index.ok_or_else(|| refused(to))?;
-            let found = self.to_service(&service, index, Scope::Internal, &client, false);
-            let (stream, load) = found.await?;
-            return Ok(stream.with_peer(to).holding(load));
-        }
-        if self.topology.is_pod(ip) {
-            let to = SocketAddr::new(ip, to.port());
-            return self.to_pod(&client, to, false).await;
-        }
-        if self.topology.is_service(ip) {
-            return Err(refused(to));
-        }
-        if ip == BROKER_ADDRESS {
-            if to.port() != broker::PORT {
+    ) -> BoxFuture<'a, io::Result<Stream>> {
+        Box::pin(async move {
+            let ports = self.sockets.enter(caller.ip);
+            let port = from.map_or_else(|| ports.any_port(), |from| from.port());
+            let ip = to.ip().to_canonical();
+            let client = Client {
+                from: SocketAddr::new(source(caller.ip, from.map(|from| from.ip()), ip), port),
+                sender: self.policies.peer(caller.ip),
+                pod: Some(&ports),
+            };
+            if ip.is_loopback() || ip == caller.ip {
+                return self.local.to_own(&ports, &client, to).await;
+            }
+            if let Some(service) = self.table.by_cluster_ip(ip) {
+                let index = service.port_index(to.port());
+                let index = index.ok_or_else(|| refused(to))?;
+                let found = self.to_service(&service, index, Scope::Internal, &client, false);
+                let (stream, load) = found.await?;
+                return Ok(stream.with_peer(to).holding(load));
+            }
+            if self.topology.is_pod(ip) {
+                let to = SocketAddr::new(ip, to.port());
+                return self.to_pod(&client, to, false).await;
+            }
+            if self.topology.is_service(ip) {
                 return Err(refused(to));
             }
-            let (near, far) = client.pair(to);
-            let brokers = self.brokers.clone();
-            self.relay
-                .spawn(brokers.serve_connection(client.sender, far));
-            return Ok(near);
-        }
-        if let Some(host) = self.table.on_host(ip, to.port()) {
-            return Ok(self.to_outside(&client, host, true).await?.with_peer(to));
-        }
-        let published = SocketAddr::new(ip, to.port());
-        if let Some((service, index)) = self.table.published(published, Use::Connections) {
-            if !service.def.admits(caller.ip) {
-                let why = "the Service's loadBalancerSourceRanges do not include this pod";
-                return Err(io::Error::new(ErrorKind::PermissionDenied, why));
+            if ip == BROKER_ADDRESS {
+                if to.port() != broker::PORT {
+                    return Err(refused(to));
+                }
+                let (near, far) = client.pair(to);
+                let brokers = self.brokers.clone();
+                self.relay
+                    .spawn(brokers.serve_connection(client.sender, far));
+                return Ok(near);
             }
-            let found = self.to_service(&service, index, Scope::External, &client, false);
-            let (stream, load) = found.await?;
-            return Ok(stream.with_peer(to).holding(load));
-        }
-        self.to_outside(&client, to, false).await
+            if let Some(host) = self.table.on_host(ip, to.port()) {
+                return Ok(self.to_outside(&client, host, true).await?.with_peer(to));
+            }
+            let published = SocketAddr::new(ip, to.port());
+            if let Some((service, index)) = self.table.published(published, Use::Connections) {
+                if !service.def.admits(caller.ip) {
+                    let why = "the Service's loadBalancerSourceRanges do not include this pod";
+                    return Err(io::Error::new(ErrorKind::PermissionDenied, why));
+                }
+                let found = self.to_service(&service, index, Scope::External, &client, false);
+                let (stream, load) = found.await?;
+                return Ok(stream.with_peer(to).holding(load));
+            }
+            self.to_outside(&client, to, false).await
+        })
     }
 
     /// Connects to a pod of any node, if that is allowed. With `listeners_only`, an HTTP component is

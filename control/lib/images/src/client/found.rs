@@ -1,5 +1,6 @@
 //! An image whose manifest has been read: choosing it from an index, and downloading its content.
 
+use futures::future::BoxFuture;
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -192,63 +193,74 @@ impl Found {
     }
 
     /// Returns false for one Wasm layer with an empty description, which is a plain program.
-    async fn unpack_spin(&self, description: &Descriptor, dir: &Path) -> Result<bool, ImageError> {
-        let reader = &self.reader;
-        let description = reader.document(description).await?;
-        if self.parts.program.is_some() && description.trim_ascii() == b"{}" {
-            return Ok(false);
-        }
-        let dir = dir.to_owned();
-        let mut unpacker = reader
-            .blocking(move || spin::Unpacker::new(&description, &dir))
-            .await?;
-        let needed = unpacker.needed(&self.manifest.layers).into_iter();
-        let (small, large): (Vec<_>, Vec<_>) =
-            needed.partition(|layer| layer.size <= SMALL_LAYER_BYTES);
-        for batch in small.chunks(CONCURRENT_DOWNLOADS) {
-            let downloads: Vec<_> = batch.iter().map(|layer| reader.document(layer)).collect();
-            let (layers, contents) = (
-                batch.to_vec(),
-                futures::future::try_join_all(downloads).await?,
-            );
-            let add = move || {
-                for (layer, content) in layers.iter().zip(contents) {
-                    unpacker.add(layer, &mut &content[..])?;
-                }
-                Ok(unpacker)
-            };
-            unpacker = reader.blocking(add).await?;
-        }
-        for layer in large {
-            let descriptor = layer.clone();
-            let add =
-                move |content: &mut dyn Read| unpacker.add(&descriptor, content).map(|()| unpacker);
-            unpacker = reader.open(&layer, add).await?;
-        }
-        reader.blocking(move || unpacker.finish()).await?;
-        Ok(true)
+    #[inline(never)]
+    fn unpack_spin<'a>(
+        &'a self,
+        description: &'a Descriptor,
+        dir: &'a Path,
+    ) -> BoxFuture<'a, Result<bool, ImageError>> {
+        Box::pin(async move {
+            let reader = &self.reader;
+            let description = reader.document(description).await?;
+            if self.parts.program.is_some() && description.trim_ascii() == b"{}" {
+                return Ok(false);
+            }
+            let dir = dir.to_owned();
+            let mut unpacker = reader
+                .blocking(move || spin::Unpacker::new(&description, &dir))
+                .await?;
+            let needed = unpacker.needed(&self.manifest.layers).into_iter();
+            let (small, large): (Vec<_>, Vec<_>) =
+                needed.partition(|layer| layer.size <= SMALL_LAYER_BYTES);
+            for batch in small.chunks(CONCURRENT_DOWNLOADS) {
+                let downloads: Vec<_> = batch.iter().map(|layer| reader.document(layer)).collect();
+                let (layers, contents) = (
+                    batch.to_vec(),
+                    futures::future::try_join_all(downloads).await?,
+                );
+                let add = move || {
+                    for (layer, content) in layers.iter().zip(contents) {
+                        unpacker.add(layer, &mut &content[..])?;
+                    }
+                    Ok(unpacker)
+                };
+                unpacker = reader.blocking(add).await?;
+            }
+            for layer in large {
+                let descriptor = layer.clone();
+                let add = move |content: &mut dyn Read| {
+                    unpacker.add(&descriptor, content).map(|()| unpacker)
+                };
+                unpacker = reader.open(&layer, add).await?;
+            }
+            reader.blocking(move || unpacker.finish()).await?;
+            Ok(true)
+        })
     }
 
-    async fn unpack_files(&self, dir: &Path) -> Result<(), ImageError> {
-        let reader = &self.reader;
-        let mut builder = apply_layers(reader, &self.parts.files, dir.to_owned()).await?;
-        if let Some(layer) = &self.parts.program {
-            let store = move |content: &mut dyn Read| {
-                builder.bare_program = Some(builder.store(content, None)?);
-                Ok(builder)
-            };
-            builder = reader.open(layer, store).await?;
-        }
-        let (dir, config) = (dir.to_owned(), self.config.clone());
-        let write = move || {
-            builder.write(&dir.join(bundle::ROOT))?;
-            match builder.bare_program {
-                Some(file) => fs::rename(builder.path(file), dir.join(bundle::PROGRAM))
-                    .map_err(UnpackError::Write),
-                None => spin::convert_file_system(&dir, &config),
+    #[inline(never)]
+    fn unpack_files<'a>(&'a self, dir: &'a Path) -> BoxFuture<'a, Result<(), ImageError>> {
+        Box::pin(async move {
+            let reader = &self.reader;
+            let mut builder = apply_layers(reader, &self.parts.files, dir.to_owned()).await?;
+            if let Some(layer) = &self.parts.program {
+                let store = move |content: &mut dyn Read| {
+                    builder.bare_program = Some(builder.store(content, None)?);
+                    Ok(builder)
+                };
+                builder = reader.open(layer, store).await?;
             }
-        };
-        reader.blocking(write).await
+            let (dir, config) = (dir.to_owned(), self.config.clone());
+            let write = move || {
+                builder.write(&dir.join(bundle::ROOT))?;
+                match builder.bare_program {
+                    Some(file) => fs::rename(builder.path(file), dir.join(bundle::PROGRAM))
+                        .map_err(UnpackError::Write),
+                    None => spin::convert_file_system(&dir, &config),
+                }
+            };
+            reader.blocking(write).await
+        })
     }
 
     /// Writes the default program and returns its size in bytes. After an error, discard what was

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::header::ACCEPT;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -49,42 +50,47 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    async fn request(
-        &self,
+    #[inline(never)]
+    fn request<'a>(
+        &'a self,
         method: Method,
-        path: &str,
-        accept: Option<&str>,
-    ) -> Result<Response<ReplyBody>, ImageError> {
-        let answer = async {
-            match &self.via {
-                Via::Cluster(client) => {
-                    let mut request = Request::builder().method(&method).uri(path);
-                    if let Some(accept) = accept {
-                        request = request.header(ACCEPT, accept);
+        path: &'a str,
+        accept: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Response<ReplyBody>, ImageError>> {
+        Box::pin(async move {
+            let answer = async {
+                match &self.via {
+                    Via::Cluster(client) => {
+                        let mut request = Request::builder().method(&method).uri(path);
+                        if let Some(accept) = accept {
+                            request = request.header(ACCEPT, accept);
+                        }
+                        let request = request
+                            .body(kube::client::Body::empty())
+                            .map_err(|e| self.about.damaged(e))?;
+                        let sent = client.send(request).await;
+                        let response = sent.map_err(|e| self.about.transport(Box::new(e)))?;
+                        Ok(response.map(|body| body.map_err(std::io::Error::other).boxed_unsync()))
                     }
-                    let request = request
-                        .body(kube::client::Body::empty())
-                        .map_err(|e| self.about.damaged(e))?;
-                    let sent = client.send(request).await;
-                    let response = sent.map_err(|e| self.about.transport(Box::new(e)))?;
-                    Ok(response.map(|body| body.map_err(std::io::Error::other).boxed_unsync()))
+                    Via::Other(session) => {
+                        session.request(&method, path, accept, &self.about).await
+                    }
                 }
-                Via::Other(session) => session.request(&method, path, accept, &self.about).await,
+            };
+            let response = tokio::time::timeout(ANSWER_TIMEOUT, answer)
+                .await
+                .map_err(|_| {
+                    let why = format!("the registry did not respond within {ANSWER_TIMEOUT:?}");
+                    self.about.damaged(why)
+                })??;
+            let status = response.status();
+            if status == StatusCode::OK {
+                return Ok(response);
             }
-        };
-        let response = tokio::time::timeout(ANSWER_TIMEOUT, answer)
-            .await
-            .map_err(|_| {
-                let why = format!("the registry did not respond within {ANSWER_TIMEOUT:?}");
-                self.about.damaged(why)
-            })??;
-        let status = response.status();
-        if status == StatusCode::OK {
-            return Ok(response);
-        }
-        // If the body cannot be read, report the status alone.
-        let body = self.small(response).await.unwrap_or_default();
-        Err(self.about.refused(status, &body))
+            // If the body cannot be read, report the status alone.
+            let body = self.small(response).await.unwrap_or_default();
+            Err(self.about.refused(status, &body))
+        })
     }
 
     /// The whole body, if it is small.
@@ -105,26 +111,29 @@ impl Reader {
     }
 
     /// Fetches a manifest and its digest. An index is returned unresolved.
-    pub(super) async fn manifest(
-        &self,
-        version: &Version,
-    ) -> Result<(Digest, Manifest), ImageError> {
-        let accept = MANIFEST_TYPES.join(", ");
-        let path = format!("/v2/{}/manifests/{version}", self.name);
-        let response = self.request(Method::GET, &path, Some(&accept)).await?;
-        let bytes = self.small(response).await?;
-        let digest = version.digest_of(&bytes);
-        if let Version::Digest(wanted) = version
-            && *wanted != digest
-        {
-            let why = format!("the manifest arrived with the digest {digest}");
-            return Err(self.about.damaged(why));
-        }
-        let manifest = serde_json::from_slice(&bytes).map_err(|e| {
-            self.about
-                .damaged(format!("its manifest cannot be read: {e}"))
-        })?;
-        Ok((digest, manifest))
+    #[inline(never)]
+    pub(super) fn manifest<'a>(
+        &'a self,
+        version: &'a Version,
+    ) -> BoxFuture<'a, Result<(Digest, Manifest), ImageError>> {
+        Box::pin(async move {
+            let accept = MANIFEST_TYPES.join(", ");
+            let path = format!("/v2/{}/manifests/{version}", self.name);
+            let response = self.request(Method::GET, &path, Some(&accept)).await?;
+            let bytes = self.small(response).await?;
+            let digest = version.digest_of(&bytes);
+            if let Version::Digest(wanted) = version
+                && *wanted != digest
+            {
+                let why = format!("the manifest arrived with the digest {digest}");
+                return Err(self.about.damaged(why));
+            }
+            let manifest = serde_json::from_slice(&bytes).map_err(|e| {
+                self.about
+                    .damaged(format!("its manifest cannot be read: {e}"))
+            })?;
+            Ok((digest, manifest))
+        })
     }
 
     /// The digest that a name points to, from a HEAD request. `None` if the response has none.

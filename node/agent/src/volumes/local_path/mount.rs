@@ -5,12 +5,12 @@ use crate::config::AgentConfig;
 use crate::pod::Now;
 use euston_api::local_path::{CREATED, NEW, STATE, TRANSFER, Transfer};
 use euston_api::volumes::{PROVISIONED_BY, annotation};
-use euston_client::errors;
+use euston_client::{Api, errors};
 use euston_runtime::disk::on_disk;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::api::{Patch, PatchParams};
-use kube::{Api, Client, ResourceExt};
+use kube::{Client, ResourceExt};
 use serde_json::{Value, json};
 
 /// Whether a missing directory means that the volume has never had data. `started` is the start of this agent.
