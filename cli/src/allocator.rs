@@ -49,13 +49,11 @@ struct Class {
 
 impl Class {
     /// `None` if such blocks are not cached.
-    #[inline(always)]
     fn of(layout: Layout) -> Option<Self> {
         let fits = layout.size() <= BLOCK_BYTES_MAX && layout.align() <= ALIGN;
         fits.then(|| Self::of_size(layout.size()))
     }
 
-    #[inline(always)]
     const fn of_size(size: usize) -> Self {
         let units = size.saturating_sub(1) / ALIGN;
         let shift = (units | 4).ilog2() as usize - 2;
@@ -67,7 +65,6 @@ impl Class {
     }
 
     /// What mimalloc is asked for.
-    #[inline(always)]
     fn layout(self) -> Layout {
         // SAFETY: `ALIGN` is a power of two, and `bytes` is at most `BLOCK_BYTES_MAX`.
         unsafe { Layout::from_size_align_unchecked(self.bytes, ALIGN) }
@@ -88,7 +85,6 @@ impl Bin {
         }
     }
 
-    #[inline(always)]
     fn pop(&self) -> Option<*mut u8> {
         self.blocks.set(self.blocks.get().checked_sub(1)?);
         // SAFETY: the bin was not empty, so it owns `top`, to which `push` has written a pointer.
@@ -100,7 +96,6 @@ impl Bin {
     ///
     /// # Safety
     /// `block` is an unused allocation of `class`, which is this bin's.
-    #[inline(always)]
     unsafe fn push(&self, block: *mut u8, class: Class) -> bool {
         let blocks = self.blocks.get() + 1;
         if blocks > BIN_BLOCKS_MAX || blocks * class.bytes > BIN_BYTES_MAX {
