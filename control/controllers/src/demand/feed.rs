@@ -26,6 +26,8 @@ use crate::informers::ready_nodes;
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// The delay before reopening a failed stream.
 const AGAIN: Duration = Duration::from_secs(1);
+/// The same after a stream that had been open for longer. Requests may be waiting for a pod in the node's next process.
+const AGAIN_FIRST: Duration = Duration::from_millis(50);
 /// Bytes of a line: some ten thousand Services that all changed.
 const LINE_MAX: u64 = 4 << 20;
 
@@ -193,6 +195,7 @@ impl Feed {
         tell: impl Fn(&ObjectKey) + Send + Sync,
     ) {
         loop {
+            let opened = Instant::now();
             if let Err(error) = self.read(&client, &node, &tell).await {
                 tracing::debug!(
                     node,
@@ -201,7 +204,8 @@ impl Feed {
                 );
             }
             self.forget(&node);
-            sleep(AGAIN).await;
+            let has_lasted = opened.elapsed() > AGAIN;
+            sleep(if has_lasted { AGAIN_FIRST } else { AGAIN }).await;
         }
     }
 
@@ -246,6 +250,24 @@ impl Feed {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_that_lasted_is_reopened_sooner_than_one_that_fails_at_once() {
+        let (began, attempts) = (Instant::now(), Arc::new(Mutex::new(Vec::new())));
+        let recorded = attempts.clone();
+        // The first response ends after 5 s, and all others at once.
+        let node = tower::service_fn(move |_| {
+            recorded.lock().push(began.elapsed().as_millis());
+            async move {
+                tokio::time::sleep_until(began + Duration::from_secs(5)).await;
+                http::Response::builder().body(kube::client::Body::empty())
+            }
+        });
+        let feed = Arc::new(Feed::new(Arc::default()));
+        let listen = feed.listen(Client::new(node, "default"), "a".to_owned(), |_| {});
+        timeout(Duration::from_secs(8), listen).await.unwrap_err();
+        assert_eq!(*attempts.lock(), [0, 5050, 6050, 7050]);
+    }
 
     #[test]
     fn concurrency_is_the_time_that_requests_took_and_a_rate_their_number() {
