@@ -183,6 +183,9 @@ impl Slot {
             if sent >= end {
                 return Ok(self);
             }
+            if connection.is_closing {
+                connection = Connection::open(self.address).await?;
+            }
             let got = connection.send(&host, self.path, self.body.clone()).await;
             let done = Instant::now();
             // A request that overlaps the warm-up or the end is not counted.
@@ -211,6 +214,8 @@ impl Slot {
 pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
     driver: AbortHandle,
+    /// The last response had `Connection: close`.
+    is_closing: bool,
 }
 
 impl Drop for Connection {
@@ -227,7 +232,11 @@ impl Connection {
             let (sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
             // Its error comes back through `sender` as well.
             let driver = tokio::spawn(async move { drop(driver.await) }).abort_handle();
-            Ok::<_, anyhow::Error>(Self { sender, driver })
+            Ok::<_, anyhow::Error>(Self {
+                sender,
+                driver,
+                is_closing: false,
+            })
         };
         timeout(CONNECT_MAX, connect)
             .await
@@ -264,6 +273,8 @@ impl Connection {
             self.sender.ready().await?;
             let response = self.sender.send_request(request).await?;
             let status = response.status();
+            let connection = response.headers().get(http::header::CONNECTION);
+            self.is_closing = connection.is_some_and(|value| value == "close");
             let body = Limited::new(response.into_body(), BODY_BYTES_MAX)
                 .collect()
                 .await;
