@@ -5,6 +5,7 @@
 
 use fuzz_support::{Choices, Target};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::envelope;
 use crate::{Message, decode, encode, messages};
@@ -56,8 +57,12 @@ pub fn protobuf_to_json(data: &[u8]) {
         return;
     };
     assert!(json.len() <= JSON_MAX);
-    let read: Value = serde_json::from_slice(&json)
+    serde_json::from_slice::<&RawValue>(&json)
         .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&json)));
+    // Embedded JSON is copied. As in a JSON body, the next decoder rejects a number such as 1e999.
+    let Ok(read) = serde_json::from_slice::<Value>(&json) else {
+        return;
+    };
     let mut bytes = Vec::new();
     encode(of, &json, &mut bytes)
         .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&json)));
