@@ -39,6 +39,7 @@ mod node_images;
 mod node_options;
 mod node_plan;
 mod node_process;
+mod object_watch;
 mod output;
 mod parse;
 mod partial_file;

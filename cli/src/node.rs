@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use futures::TryStreamExt;
 use k8s_openapi::api::core::v1::Node;
-use kube::runtime::wait::await_condition;
-use kube::{Api, Client};
+use kube::Client;
 
-use crate::output;
+use crate::{object_watch, output};
 
 /// The time limit from the start of an agent until its node is Ready. That normally takes well
 /// under a second; the limit allows for busy or slow machines.
@@ -40,19 +40,16 @@ pub(crate) async fn ready_soon(client: &Client, name: &str) -> anyhow::Result<()
 /// Waits until a node is registered and Ready.
 ///
 /// # Errors
-/// When the watch of the node fails, or it is deleted meanwhile.
+/// When the watch of the node fails.
 pub(crate) async fn ready(client: &Client, name: &str) -> anyhow::Result<()> {
-    let nodes: Api<Node> = Api::all(client.clone());
-    let ready = await_condition(nodes, name, |node: Option<&Node>| {
-        node.is_some_and(is_ready)
-    });
-    let ready = ready
-        .await
-        .with_context(|| format!("cannot watch the node {name}"))?;
-    if ready.is_none() {
-        bail!("the node {name} was deleted while it started");
+    let mut states = object_watch::states::<Node>(client, None, name);
+    let failed = || format!("cannot watch the node {name}");
+    while let Some(node) = states.try_next().await.with_context(failed)? {
+        if node.as_ref().is_some_and(is_ready) {
+            return Ok(());
+        }
     }
-    Ok(())
+    bail!(failed())
 }
 
 fn is_ready(node: &Node) -> bool {

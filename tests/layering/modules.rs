@@ -82,6 +82,7 @@ fn the_command_line_imports_only_lower_layers() {
                 "allocator",
                 "download",
                 "machine",
+                "object_watch",
                 "output",
                 "parse",
                 "partial_file",

@@ -4,18 +4,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Context;
-use futures::{StreamExt, TryStreamExt};
+use euston_client::Api;
+use futures::TryStreamExt;
 use indicatif::{ProgressBar, ProgressStyle};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
+use kube::Client;
 use kube::api::ListParams;
-use kube::runtime::watcher::watch_object;
-use kube::{Api, Client};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::manifest::Applied;
+use crate::object_watch;
 
 /// After this time the wait ends and the reasons are shown. The cluster keeps trying.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -150,8 +151,7 @@ async fn follow(
     news: mpsc::Sender<State>,
 ) -> anyhow::Result<()> {
     let namespace = deployment.namespace.as_deref().unwrap_or("default");
-    let api: Api<Deployment> = Api::namespaced(client.clone(), namespace);
-    let mut watch = watch_object(api, &deployment.name).boxed();
+    let mut watch = object_watch::states::<Deployment>(client, Some(namespace), &deployment.name);
     let failed = || format!("cannot watch the Deployment {}", deployment.name);
     while let Some(seen) = watch.try_next().await.with_context(failed)? {
         let Some(seen) = seen else {
@@ -184,7 +184,7 @@ async fn complaints(client: &Client, namespace: &str) -> anyhow::Result<Vec<Stri
         .list(&ListParams::default())
         .await
         .context("cannot list pods")?;
-    Ok(pods.iter().filter_map(complaint).collect())
+    Ok(pods.items.iter().filter_map(complaint).collect())
 }
 
 fn complaint(pod: &Pod) -> Option<String> {

@@ -20,3 +20,21 @@ pub fn dashboard_paths(data: &[u8]) {
     }
     assert!(!(path.starts_with("/api/") && is_allowed(&Method::PATCH, &path)));
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    #[test]
+    fn the_corpus_passes() {
+        let seeds = [
+            "/api/v1/namespaces/a/pods/b/log",
+            "/apis/apps/v1/namespaces/a/deployments/b/scale",
+        ];
+        fuzz_support::replay(
+            &Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus"),
+            &[("dashboard_paths", super::dashboard_paths)],
+            &seeds.map(|seed| ("dashboard_paths", seed.into())),
+        );
+    }
+}

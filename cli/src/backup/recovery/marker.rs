@@ -21,9 +21,11 @@ pub(in crate::backup) struct Marker {
     pub(in crate::backup) revision: u64,
     pub(super) node_grace_seconds: u64,
     /// The running pods without a controller, as they were restored.
+    #[serde(default, with = "objects")]
     pub(super) bare_pods: Option<Vec<Pod>>,
     pub(super) lost_nodes: Option<BTreeSet<String>>,
     /// The claims that get empty volumes.
+    #[serde(default, with = "objects")]
     pub(super) claims: Option<Vec<PersistentVolumeClaim>>,
     /// The PersistentVolumes whose files are in the backup.
     #[serde(default)]
@@ -72,5 +74,53 @@ impl Marker {
     pub(in crate::backup) fn write(&self, dir: &Path) -> anyhow::Result<()> {
         let text = serde_json::to_string(self)?;
         Ok(files::write(&dir.join(Self::FILE), &text, Access::Owner)?)
+    }
+}
+
+/// Converts a list of objects with the shared decoders and encoders of [`euston_json`].
+mod objects {
+    use serde::de::DeserializeOwned;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+    use serde_json::Value;
+
+    pub(super) fn serialize<T: Serialize, S: Serializer>(
+        objects: &Option<Vec<T>>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let Some(objects) = objects else {
+            return serializer.serialize_none();
+        };
+        let values: Result<Vec<Value>, _> = objects.iter().map(euston_json::to_value).collect();
+        serializer.serialize_some(&values.map_err(ser::Error::custom)?)
+    }
+
+    pub(super) fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Vec<T>>, D::Error> {
+        let Some(values) = Option::<Vec<Value>>::deserialize(deserializer)? else {
+            return Ok(None);
+        };
+        let objects: Result<Vec<T>, _> = values.iter().map(euston_json::from_value).collect();
+        objects.map(Some).map_err(de::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn absent_empty_and_filled_lists_are_kept_apart() {
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}});
+        for pods in [json!(null), json!([]), json!([pod])] {
+            let stored = json!({
+                "source": "s", "server": "a", "revision": 7, "nodeGraceSeconds": 1, "done": false, "barePods": pods,
+            });
+            let marker: Marker = serde_json::from_value(stored).unwrap();
+            assert_eq!(marker.claims, None);
+            assert_eq!(json!(marker)["barePods"], pods);
+        }
     }
 }

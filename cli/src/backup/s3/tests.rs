@@ -265,6 +265,25 @@ fn a_document_that_is_no_complete_listing_is_not_taken_for_an_empty_one() {
     }
 }
 
+#[test]
+fn the_fuzz_corpus_passes() {
+    fn check(data: &[u8]) {
+        if let Ok(document) = Document::parse(&String::from_utf8_lossy(data)) {
+            assert!(!document.is_error() || document.into_page().is_none());
+        }
+    }
+    let seeds = [
+        "<Error><Code>SlowDown</Code><Message>a &amp; b</Message></Error>",
+        "<ListBucketResult><EncodingType>url</EncodingType><IsTruncated>false</IsTruncated>\
+         <Contents><Key>a%2F+b</Key><Size>1</Size></Contents></ListBucketResult>",
+    ];
+    fuzz_support::replay(
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../control/fuzz/corpus").as_ref(),
+        &[("s3_document", check)],
+        &seeds.map(|seed| ("s3_document", seed.into())),
+    );
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(34), failure_persistence: None, ..ProptestConfig::default() })]
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use euston_api::keyvalue;
 use euston_api::standby::{GRANT, Grant, GrantedPod};
-use euston_client::{ObjectKey, WorkQueue};
+use euston_client::{Api, ObjectKey, WorkQueue};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Client;
 use kube::api::ListParams;
-use kube::{Api, Client};
 
 use super::annotation;
 use crate::informers::{BY_CONTROLLER, BY_STANDBY_CONFIG, Informers, ROOT_CA_CONFIG_MAP};

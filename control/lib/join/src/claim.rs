@@ -4,10 +4,10 @@
 //! node's pods and Secrets. So each machine generates a secret, and the first join under a name
 //! stores its hash in the Secret `kube-system/euston-node-NAME`.
 
-use euston_client::errors;
+use euston_client::{Api, errors};
 use k8s_openapi::api::core::v1::{Node, Secret as SecretObject};
+use kube::Client;
 use kube::api::{ObjectMeta, PostParams};
-use kube::{Api, Client};
 
 use crate::refusal::{Refusal, Result};
 use crate::secret::{Secret, SecretHash};

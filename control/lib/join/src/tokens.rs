@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use euston_client::errors;
+use euston_client::{Api, errors};
 use euston_tls::Fingerprint;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret as SecretObject;
+use kube::Client;
 use kube::api::{DeleteParams, ListParams, ObjectMeta, PostParams};
-use kube::{Api, Client};
 
 use crate::secret::SecretHash;
 use crate::token::{JoinToken, Role, TokenId};
@@ -202,6 +202,7 @@ pub async fn list(client: &Client) -> Result<Vec<TokenInfo>, TokenError> {
             source,
         })?;
     let mut infos: Vec<TokenInfo> = found
+        .items
         .iter()
         .filter_map(|object| match decode(object) {
             Ok((info, _)) => Some(info),

@@ -4,8 +4,12 @@ use std::collections::{HashMap, HashSet};
 
 use euston_api::keyvalue;
 use euston_data::names::application_of;
-use k8s_openapi::api::core::v1::{Container, Volume};
+use k8s_openapi::api::core::v1::{
+    CSIVolumeSource, EnvFromSource, EnvVar, PersistentVolumeClaimVolumeSource,
+    ProjectedVolumeSource, SecretVolumeSource,
+};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::DataAnnotations;
 
@@ -60,6 +64,25 @@ struct Spec {
     init_containers: Vec<Container>,
     volumes: Vec<Volume>,
     image_pull_secrets: Vec<Local>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Container {
+    env: Option<Vec<EnvVar>>,
+    env_from: Option<Vec<EnvFromSource>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Volume {
+    name: String,
+    config_map: Option<Local>,
+    secret: Option<SecretVolumeSource>,
+    persistent_volume_claim: Option<PersistentVolumeClaimVolumeSource>,
+    ephemeral: Option<IgnoredAny>,
+    csi: Option<CSIVolumeSource>,
+    projected: Option<ProjectedVolumeSource>,
 }
 
 #[derive(Debug, Default, Deserialize)]
