@@ -247,7 +247,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-dashboard",
-        &["euston-images"],
+        &["euston-images", "fuzz-support"],
         "the dashboard is an ordinary API client",
     ),
     (
@@ -358,7 +358,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston",
-        &["euston-*", "raft-store*"],
+        &["euston-*", "raft-store*", "fuzz-support"],
         "the binary assembles all parts; no crate depends on the tests",
     ),
     (
