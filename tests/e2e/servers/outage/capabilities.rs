@@ -5,6 +5,12 @@ use kube::api::{Patch, PatchParams};
 
 use super::*;
 
+/// The records within the length that a checkpoint's header states. A restart ignores later ones.
+fn committed(checkpoint: &str) -> Option<&str> {
+    let (header, records) = checkpoint.split_once('\n')?;
+    records.get(..header.split(' ').nth(2)?.parse().ok()?)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_stay_denied_after_a_restart_without_a_server() {
     let site = Site::new(67);
@@ -23,7 +29,9 @@ async fn calls_stay_denied_after_a_restart_without_a_server() {
     let checkpoint = site.data("w1").join("nodes/w1/checkpoint");
     until("the endpoint is in the checkpoint", || async {
         let text = std::fs::read_to_string(&checkpoint).unwrap_or_default();
-        let is_saved = text.contains(r#""serving":true"#) && text.contains(r#""targetRef""#);
+        let is_saved = committed(&text).is_some_and(|records| {
+            records.contains(r#""serving":true"#) && records.contains(r#""targetRef""#)
+        });
         is_saved.then_some(()).ok_or(text)
     })
     .await;
