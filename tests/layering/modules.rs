@@ -181,7 +181,7 @@ fn the_runtime_imports_only_lower_layers() {
 #[test]
 fn the_database_owner_imports_only_lower_layers() {
     check(
-        "node/data/src",
+        "node/sqlite/src",
         &[
             &["manager", "fuzz"],
             &["connection", "serve"],
@@ -223,7 +223,7 @@ fn the_pod_network_imports_only_lower_layers() {
 #[test]
 fn the_event_link_imports_only_lower_layers() {
     check(
-        "node/events/src",
+        "node/event-delivery/src",
         &[
             &["serve"],
             &["deliver", "ingress"],
