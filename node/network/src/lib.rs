@@ -4,7 +4,7 @@
 //! no kernel interface and no privilege: they are tables in this process.
 //!
 //! The main modules, from the highest layer to the lowest. A module uses only lower ones, which
-//! `tests/layering` checks.
+//! `tests/checks` enforces.
 //!
 //! | Modules | Role |
 //! | --- | --- |

@@ -1,25 +1,20 @@
-//! Checks the architecture's dependency rules against the manifests and sources. ARCHITECTURE.md gives the reasons.
-//!
-//! A new crate needs a row in [`ALLOWED`], and a new top-level module of a layered crate a place in [`modules`].
-
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
-#[path = "layering/imports.rs"]
-mod imports;
-#[path = "layering/modules.rs"]
-mod modules;
-
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-
-use serde::Deserialize;
+//! The rules between crates, and the names that only some files may use.
 
 /// A crate, a list of packages, and the reason for the rule. A trailing `*` in a name matches any suffix.
-type Rule = (&'static str, &'static [&'static str], &'static str);
+pub type Rule = (&'static str, &'static [&'static str], &'static str);
 
 /// Each crate, and the workspace crates that it may depend on.
-const ALLOWED: &[Rule] = &[
+pub const ALLOWED: &[Rule] = &[
+    (
+        "test-features",
+        &[],
+        "it only selects features of external packages",
+    ),
+    (
+        "euston-checks",
+        &["test-features"],
+        "the checks compile no product code",
+    ),
     ("test-support", &[], "the tests of every crate may use it"),
     (
         "euston-interfaces",
@@ -64,7 +59,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-events",
-        &["fuzz-support"],
+        &["euston-link", "fuzz-support"],
         "the dispatcher, the controllers and the nodes share the types of events",
     ),
     (
@@ -103,7 +98,12 @@ const ALLOWED: &[Rule] = &[
         "the platform layer is the lowest layer",
     ),
     ("euston-trust", &[], "every TLS client may use it"),
-    ("euston-retry", &[], "every HTTP client may use it"),
+    ("euston-retry", &[], "every crate that retries may use it"),
+    (
+        "euston-link",
+        &["euston-tls"],
+        "links are independent of the messages that they carry",
+    ),
     (
         "euston-tls",
         &["euston-platform", "euston-trust"],
@@ -114,8 +114,7 @@ const ALLOWED: &[Rule] = &[
         &[
             "euston-api",
             "euston-interfaces",
-            "euston-retry",
-            "euston-trust",
+            "euston-tls",
             "euston-spin",
             "fuzz-support",
         ],
@@ -179,7 +178,6 @@ const ALLOWED: &[Rule] = &[
     (
         "euston-apiserver",
         &[
-            "euston-retry",
             "fuzz-support",
             "euston-api",
             "euston-json",
@@ -207,7 +205,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-acme",
-        &["euston-api", "euston-client", "euston-retry", "euston-tls"],
+        &["euston-api", "euston-client", "euston-tls"],
         "the ACME controller is an ordinary API client",
     ),
     (
@@ -217,7 +215,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-heartbeat",
-        &["euston-api", "euston-platform", "euston-tls"],
+        &["euston-link", "euston-api", "euston-platform", "euston-tls"],
         "liveness depends only on timestamps; cluster membership is behind a trait",
     ),
     (
@@ -242,7 +240,7 @@ const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-telemetry",
-        &["euston-retry", "euston-tls"],
+        &["euston-tls"],
         "the exporters are independent of the API, the sandbox and the pod network",
     ),
     (
@@ -269,6 +267,7 @@ const ALLOWED: &[Rule] = &[
     (
         "euston-data-node",
         &[
+            "euston-link",
             "euston-data",
             "euston-databases",
             "euston-platform",
@@ -299,6 +298,7 @@ const ALLOWED: &[Rule] = &[
     (
         "euston-network",
         &[
+            "euston-link",
             "euston-trust",
             "euston-api",
             "euston-platform",
@@ -334,6 +334,7 @@ const ALLOWED: &[Rule] = &[
     (
         "euston-agent",
         &[
+            "euston-link",
             "euston-interfaces",
             "euston-api",
             "euston-json",
@@ -368,8 +369,21 @@ const ALLOWED: &[Rule] = &[
     ),
 ];
 
+/// Workspace crates that need no entry in a row of [`ALLOWED`]. [`NEVER`] still applies.
+pub const SHARED: &[&str] = &["euston-retry", "test-support"];
+
 /// A crate, and further workspace crates that it may have as dev-dependencies.
-const ALLOWED_IN_TESTS: &[Rule] = &[
+pub const ALLOWED_IN_TESTS: &[Rule] = &[
+    (
+        "*",
+        &["test-features"],
+        "all tests share one build of the dependencies",
+    ),
+    (
+        "euston",
+        &["euston-checks", "euston-tests"],
+        "the end-to-end tests are targets of the binary's package",
+    ),
     (
         "euston-data-node",
         &["euston-data-log", "raft-store"],
@@ -388,7 +402,7 @@ const ALLOWED_IN_TESTS: &[Rule] = &[
 ];
 
 /// An external package, and the only crates that may depend on it.
-const ONLY: &[Rule] = &[
+pub const ONLY: &[Rule] = &[
     (
         "wasmtime*",
         &["euston-sandbox"],
@@ -416,10 +430,24 @@ const ONLY: &[Rule] = &[
     ),
 ];
 
-const IO_PACKAGES: &[&str] = &["tokio*", "hyper*", "http*", "axum", "tower", "kube*"];
+const IO_PACKAGES: &[&str] = &[
+    "tokio*",
+    "hyper*",
+    "http*",
+    "axum",
+    "tower",
+    "kube*",
+    "euston-retry",
+];
 
 /// A crate, and packages that it must not depend on.
-const NEVER: &[Rule] = &[
+pub const NEVER: &[Rule] = &[
+    (
+        "euston-checks",
+        &["euston-*"],
+        "the checks compile no product code",
+    ),
+    ("raft-store", &["euston-retry"], "the store knows no HTTP"),
     (
         "raft-store*",
         &[
@@ -472,7 +500,7 @@ const NEVER: &[Rule] = &[
 ];
 
 /// Rules within a crate: a folder, a text, the only files and subfolders that may contain it, and the reason.
-const WITHIN: &[(&str, &str, &[&str], &str)] = &[
+pub const WITHIN: &[(&str, &str, &[&str], &str)] = &[
     (
         "control/apiserver/src",
         "raft_store::",
@@ -514,8 +542,23 @@ const WITHIN: &[(&str, &str, &[&str], &str)] = &[
     ),
 ];
 
-/// The only crate whose product code may contain [`LINUX_ONLY`]. It provides portable fallbacks.
-const PLATFORM: &str = "euston-platform";
+/// A crate, texts that only its product code may contain, and the reason.
+pub const EXCLUSIVE: &[Rule] = &[
+    (
+        "euston-platform",
+        LINUX_ONLY,
+        "it provides portable fallbacks",
+    ),
+    (
+        "euston-tls",
+        &[
+            "reqwest::Client::builder",
+            "reqwest::Client::new",
+            "reqwest::ClientBuilder::new",
+        ],
+        "it builds every client for outside services",
+    ),
+];
 
 /// Calls and path literals that work only on Linux.
 const LINUX_ONLY: &[&str] = &[
@@ -531,7 +574,9 @@ const LINUX_ONLY: &[&str] = &[
 ];
 
 /// A crate, and dependencies that it needs although its sources do not mention them.
-const UNNAMED: &[Rule] = &[
+pub const UNNAMED: &[Rule] = &[
+    ("*", &["test-features"], "only selects features"),
+    ("test-features", &["*"], "only selects features"),
     (
         "euston-images",
         &["k8s-openapi"],
@@ -543,282 +588,3 @@ const UNNAMED: &[Rule] = &[
         "used by the code that build.rs generates from .proto files",
     ),
 ];
-
-#[derive(Deserialize)]
-struct Metadata {
-    packages: Vec<Package>,
-    workspace_root: PathBuf,
-}
-
-#[derive(Deserialize)]
-struct Package {
-    name: String,
-    manifest_path: PathBuf,
-    dependencies: Vec<Dependency>,
-}
-
-#[derive(Deserialize)]
-struct Dependency {
-    name: String,
-    rename: Option<String>,
-    /// Set for the workspace's own crates.
-    path: Option<PathBuf>,
-    /// `dev`, `build`, or `None` for a normal dependency.
-    kind: Option<String>,
-}
-
-fn metadata() -> Metadata {
-    let out = Command::new(env!("CARGO"))
-        .args(["metadata", "--no-deps", "--format-version", "1", "--locked"])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .unwrap();
-    assert!(
-        out.status.success(),
-        "cargo metadata: {}",
-        String::from_utf8_lossy(&out.stderr)
-    );
-    serde_json::from_slice(&out.stdout).unwrap()
-}
-
-fn matches(pattern: &str, name: &str) -> bool {
-    match pattern.strip_suffix('*') {
-        Some(start) => name.starts_with(start),
-        None => name == pattern,
-    }
-}
-
-fn any(patterns: &[&str], name: &str) -> bool {
-    patterns.iter().any(|pattern| matches(pattern, name))
-}
-
-/// The rules that a dependency of `from` on `to` violates.
-fn violations(from: &str, to: &str, own: bool, dev: bool) -> Vec<String> {
-    let mut violations = Vec::new();
-    let mut report = |rule: String, why: &str| {
-        violations.push(format!("{from} depends on {to}, but {rule}: {why}"));
-    };
-    let for_tests = |(name, may, _): &Rule| *name == from && any(may, to);
-    if own && to != "test-support" && !(dev && ALLOWED_IN_TESTS.iter().any(for_tests)) {
-        match ALLOWED.iter().find(|(name, ..)| *name == from) {
-            Some((_, may, why)) if !any(may, to) || to == "euston-tests" => {
-                report(format!("within the workspace it may use only {may:?}"), why);
-            }
-            Some(_) => {}
-            None => report(
-                "it has no row in ALLOWED".to_owned(),
-                "list its allowed dependencies there",
-            ),
-        }
-    }
-    for (pattern, may, why) in ONLY {
-        if matches(pattern, to) && !may.contains(&from) {
-            report(format!("only {may:?} may"), why);
-        }
-    }
-    for (crates, never, why) in NEVER {
-        if matches(crates, from) && any(never, to) {
-            report(format!("it must not use {never:?}"), why);
-        }
-    }
-    violations
-}
-
-/// Every Rust file of one crate below a folder, with its text.
-fn sources(folder: &Path) -> Vec<(PathBuf, String)> {
-    let mut found = Vec::new();
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder).unwrap() {
-            let path = entry.unwrap().path();
-            // A nested crate is checked separately.
-            if path.is_dir() && !path.join("Cargo.toml").exists() {
-                folders.push(path);
-            } else if path.extension().is_some_and(|e| e == "rs") {
-                let text = std::fs::read_to_string(&path).unwrap();
-                found.push((path, text));
-            }
-        }
-    }
-    found
-}
-
-fn without_comments(text: &str) -> String {
-    let lines = text.lines().map(|line| line.split("//").next().unwrap());
-    lines.collect::<Vec<_>>().join("\n")
-}
-
-/// Whether a file, given relative to `src`, holds only tests or their helpers.
-fn is_test_file(file: &Path) -> bool {
-    file.with_extension("").iter().any(|part| {
-        let part = part.to_str().unwrap();
-        part == "tests" || part == "testing" || part.ends_with("_tests")
-    })
-}
-
-/// Removes the top-level `#[cfg(test)]` modules of a formatted file.
-fn without_test_modules(text: &str) -> String {
-    let mut kept = Vec::new();
-    let mut lines = text.lines().peekable();
-    let opens_module = |line: &&str| line.starts_with("mod ") && line.ends_with('{');
-    while let Some(line) = lines.next() {
-        if line == "#[cfg(test)]" && lines.peek().is_some_and(opens_module) {
-            lines.find(|line| *line == "}");
-        } else {
-            kept.push(line);
-        }
-    }
-    kept.join("\n")
-}
-
-/// Whether `code` contains `name` as a whole word.
-fn names(code: &str, name: &str) -> bool {
-    let word = |c: char| c.is_alphanumeric() || c == '_';
-    code.match_indices(name)
-        .any(|(at, _)| !code[..at].ends_with(word) && !code[at + name.len()..].starts_with(word))
-}
-
-#[test]
-fn every_dependency_is_allowed() {
-    let metadata = metadata();
-    let mut wrong = Vec::new();
-    for package in &metadata.packages {
-        if !ALLOWED.iter().any(|(name, ..)| *name == package.name) {
-            wrong.push(format!("{} has no row in ALLOWED", package.name));
-        }
-        for dependency in &package.dependencies {
-            let own = dependency.path.is_some();
-            let dev = dependency.kind.as_deref() == Some("dev");
-            wrong.extend(violations(&package.name, &dependency.name, own, dev));
-        }
-    }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-#[test]
-fn restricted_names_appear_only_in_the_allowed_files() {
-    let root = metadata().workspace_root;
-    let mut wrong = Vec::new();
-    for (folder, text, may, why) in WITHIN {
-        let folder_path = root.join(folder);
-        for (path, code) in sources(&folder_path) {
-            let file = path.strip_prefix(&folder_path).unwrap();
-            if without_comments(&code).contains(text) && !may.iter().any(|m| file.starts_with(m)) {
-                let file = file.display();
-                wrong.push(format!(
-                    "{folder}/{file} uses {text}, but only {may:?} may: {why}"
-                ));
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-#[test]
-fn only_the_platform_crate_uses_linux_only_interfaces() {
-    let mut wrong = Vec::new();
-    let metadata = metadata();
-    let tests = metadata.workspace_root.join("tests");
-    for package in &metadata.packages {
-        if package.name == PLATFORM || package.manifest_path.starts_with(&tests) {
-            continue;
-        }
-        let folder = package.manifest_path.with_file_name("src");
-        for (path, text) in sources(&folder) {
-            if is_test_file(path.strip_prefix(&folder).unwrap()) {
-                continue;
-            }
-            let code = without_comments(&without_test_modules(&text));
-            for found in LINUX_ONLY.iter().filter(|text| code.contains(**text)) {
-                wrong.push(format!(
-                    "{} uses {found}; move that to {PLATFORM}",
-                    path.display()
-                ));
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-#[test]
-fn every_dependency_is_used() {
-    let mut wrong = Vec::new();
-    for package in metadata().packages {
-        let folder = package.manifest_path.parent().unwrap();
-        let sources: Vec<String> = sources(folder)
-            .iter()
-            .map(|(_, text)| without_comments(text))
-            .collect();
-        for dependency in &package.dependencies {
-            let name = dependency.rename.as_ref().unwrap_or(&dependency.name);
-            let in_code = name.replace('-', "_");
-            let kept = UNNAMED
-                .iter()
-                .any(|(crates, unnamed, _)| matches(crates, &package.name) && any(unnamed, name));
-            if !kept && !sources.iter().any(|code| names(code, &in_code)) {
-                wrong.push(format!("{}: {name} is unused", package.name));
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-}
-
-#[test]
-fn a_forbidden_dependency_is_reported_with_its_rule() {
-    let cases: &[(&str, &str, bool, &[&str])] = &[
-        ("euston-apiserver", "raft-store", true, &[]),
-        ("euston", "raft-store-peer", true, &[]),
-        ("euston-tests", "raft-store-etcd", true, &[]),
-        ("euston-sandbox", "wasmtime-wasi", false, &[]),
-        ("euston-agent", "raft-store", true, &["it may use only"]),
-        (
-            "euston-controllers",
-            "euston-apiserver",
-            true,
-            &["ordinary API clients"],
-        ),
-        (
-            "euston-apiserver",
-            "raft-store-peer",
-            true,
-            &["it may use only"],
-        ),
-        ("euston-client", "euston-tests", true, &["it may use only"]),
-        ("euston", "euston-tests", true, &["it may use only"]),
-        (
-            "euston-agent",
-            "wasmtime",
-            false,
-            &["only [\"euston-sandbox\"] may"],
-        ),
-        ("raft-store", "serde_json", false, &["no JSON"]),
-        ("raft-store-etcd", "kube", false, &["no Kubernetes type"]),
-        ("euston-api", "tokio-util", false, &["no I/O"]),
-        ("euston-model", "axum", false, &["no I/O"]),
-        ("euston-kinds", "tokio", false, &["no I/O"]),
-        ("euston-kinds", "euston-tls", true, &["it may use only"]),
-        ("euston-kinds", "raft-store", true, &["it may use only"]),
-        ("euston-scheduler", "raft", false, &["consensus"]),
-        ("newcomer", "euston-api", true, &["no row in ALLOWED"]),
-    ];
-    for (from, to, own, wanted) in cases {
-        let reported = violations(from, to, *own, false);
-        assert_eq!(reported.len(), wanted.len(), "{from} -> {to}: {reported:?}");
-        for (reported, wanted) in reported.iter().zip(*wanted) {
-            assert!(
-                reported.starts_with(&format!("{from} depends on {to}"))
-                    && reported.contains(wanted),
-                "{reported}"
-            );
-        }
-    }
-    // A rule for a removed or misspelt crate would never fail.
-    let packages: BTreeMap<_, _> = metadata()
-        .packages
-        .into_iter()
-        .map(|p| (p.name.clone(), p))
-        .collect();
-    for (name, ..) in ALLOWED {
-        assert!(packages.contains_key(*name), "there is no crate {name}");
-    }
-}

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::markdown::Page;
-use super::{read, tracked_files};
+use euston_checks::markdown::Page;
+use euston_checks::repository::read;
+
+use super::tracked_files;
 
 /// Built by `wasm-examples/build.sh`, and so not tracked.
 const BUILT_GUESTS: &str = "wasm-examples/dist";
@@ -49,7 +51,7 @@ fn resolve<'a>(from: &str, link: &'a str) -> Option<(String, Option<&'a str>)> {
 
 #[test]
 fn every_relative_link_and_anchor_resolves() {
-    let Some(files) = tracked_files() else { return };
+    let files = tracked_files();
     let pages = pages(&files);
     let mut broken = Vec::new();
     for (name, page) in &pages {
@@ -71,7 +73,7 @@ fn every_relative_link_and_anchor_resolves() {
 
 #[test]
 fn the_index_links_to_every_page() {
-    let Some(files) = tracked_files() else { return };
+    let files = tracked_files();
     let index = Page::parse(&read(INDEX));
     let linked: Vec<_> = index
         .links
@@ -107,7 +109,7 @@ fn is_valid_path(files: &[String], word: &str) -> bool {
 
 #[test]
 fn every_repository_path_in_code_exists() {
-    let Some(files) = tracked_files() else { return };
+    let files = tracked_files();
     let mut missing = Vec::new();
     for (name, page) in pages(&files) {
         let shell = page.blocks.iter().filter(|block| block.language == "sh");

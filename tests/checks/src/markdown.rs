@@ -3,10 +3,13 @@
 /// A fenced code block.
 #[derive(Debug, PartialEq)]
 pub struct Block {
+    /// The word after the opening fence.
     pub language: String,
+    /// The lines between the fences.
     pub text: String,
 }
 
+/// The parts of a page that are checked.
 #[derive(Debug, Default, PartialEq)]
 pub struct Page {
     /// The anchors that GitHub generates for the headings.
@@ -15,10 +18,12 @@ pub struct Page {
     pub links: Vec<String>,
     /// The content of code spans.
     pub spans: Vec<String>,
+    /// The fenced code blocks.
     pub blocks: Vec<Block>,
 }
 
 impl Page {
+    /// Parses a page, and panics if a code block is not closed.
     pub fn parse(text: &str) -> Self {
         let mut page = Self::default();
         let mut prose = String::new();

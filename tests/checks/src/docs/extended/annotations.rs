@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{read, tracked_files};
+use euston_checks::repository::read;
+
+use super::tracked_files;
 
 const DOMAIN: &str = "euston.dev/";
 const PRODUCT: [&str; 4] = ["cli/", "control/", "node/", "raft-store/"];
@@ -19,7 +21,7 @@ fn keys(text: &str) -> impl Iterator<Item = String> {
 
 #[test]
 fn the_reference_has_exactly_the_keys_of_the_source() {
-    let Some(files) = tracked_files() else { return };
+    let files = tracked_files();
     let mut used = BTreeSet::new();
     for file in files {
         if file.ends_with(".rs") && PRODUCT.iter().any(|top| file.starts_with(top)) {

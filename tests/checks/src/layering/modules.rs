@@ -1,6 +1,6 @@
 //! The order of the top-level modules within a crate.
 
-use crate::{imports, metadata, sources};
+use super::{imports, metadata, sources};
 use std::collections::BTreeSet;
 
 /// Top-level modules, highest layer first. A module may use only those in later rows.
