@@ -38,8 +38,6 @@ use crate::run::{Reconcile, run_controller};
 use crate::{Shared, builtin};
 
 const WORKERS: usize = 4;
-/// On simulated nodes, which run no guests.
-const HOLLOW_LABEL: &str = "euston.dev/hollow";
 /// Some causes of a problem, such as a quota or a webhook, are not watched.
 const PROBLEM_RETRY: Duration = Duration::from_secs(30);
 
@@ -265,7 +263,7 @@ impl Controller {
                 .metadata
                 .labels
                 .as_ref()
-                .is_some_and(|labels| labels.contains_key(HOLLOW_LABEL));
+                .is_some_and(|labels| labels.contains_key(euston_api::labels::HOLLOW));
             !is_hollow && info.is_some_and(|info| is_outdated_node(&info.kubelet_version))
         });
         outdated.filter_map(|node| node.metadata.name.clone()).min()

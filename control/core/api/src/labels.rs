@@ -52,6 +52,8 @@ pub const TAINT_UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 /// Taint that an operator sets on a node whose machine is off, so that its pods are removed without
 /// confirmation.
 pub const TAINT_OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+/// Label and taint of a simulated node, which runs no guests.
+pub const HOLLOW: &str = "euston.dev/hollow";
 /// Taint of a cordoned node.
 pub const TAINT_UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 /// Taint of a node that is short of memory.

@@ -29,7 +29,7 @@ use pods::Addresses;
 use seen::SeenPod;
 
 /// Label of every such node, and the key of its taint.
-pub const TAINT: &str = "euston.dev/hollow";
+pub const TAINT: &str = euston_api::labels::HOLLOW;
 
 /// Addresses of one node's pods; its range has this size, less those that are never given.
 const RANGE_BITS: u32 = 9;
