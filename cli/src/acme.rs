@@ -1,17 +1,13 @@
-//! The flags that configure certificates for Ingresses, and the route that tells clients whether they are set.
+//! The flags that configure certificates for Ingresses, and the request that asks whether they are set.
 
 use std::path::PathBuf;
 
 use anyhow::Context;
-use axum::extract::Request;
-use axum::routing::get;
-use axum::{Json, Router};
 use euston_acme::Issuer;
 use euston_client::errors;
-use serde_json::{Value, json};
-
-use crate::management::is_allowed;
-use crate::text_file;
+use euston_machine::text_file;
+use euston_plane::acme::PATH;
+use serde_json::Value;
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct AcmeArgs {
@@ -36,20 +32,6 @@ impl AcmeArgs {
         let issuer = Issuer::new(directory, self.acme_email.as_deref(), ca.as_deref());
         issuer.map(Some).context("invalid ACME settings")
     }
-}
-
-const PATH: &str = "/euston/v1/acme";
-
-/// Responds to any authenticated user of the Kubernetes API `api`.
-pub(crate) fn router(api: Router, is_configured: bool) -> Router {
-    let respond = move |request: Request| async move {
-        let (caller, _) = request.into_parts();
-        // The review fails for an anonymous caller, whatever it asks.
-        let anything = json!({"verb": "list", "resource": "events"});
-        let review = is_allowed(&api, &caller, &anything).await;
-        review.map(|_| Json(json!({"configured": is_configured})))
-    };
-    Router::new().route(PATH, get(respond))
 }
 
 /// Whether the cluster obtains certificates; `None` if its server is too old to tell.

@@ -6,8 +6,7 @@ use anyhow::{Context, anyhow, ensure};
 use clap::ArgAction;
 use euston_apiserver::audit::{AuditLog, Policy, Rotation};
 use euston_apiserver::{FlowControl, Oidc, OidcSettings, Options, PodSecurityConfig};
-
-use crate::text_file;
+use euston_machine::text_file;
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct ApiArgs {

@@ -20,7 +20,7 @@ use crate::kubeconfig::KubeconfigArgs;
 use crate::kv::KvArgs;
 use crate::member::MemberCommand;
 use crate::new::NewArgs;
-use crate::reload::command::ReloadArgs;
+use crate::reload::ReloadArgs;
 use crate::secret::SecretArgs;
 use crate::server::ServerArgs;
 use crate::snapshot::SnapshotCommand;

@@ -8,13 +8,13 @@ use anyhow::{Context, bail};
 use euston_client::ServerAddress;
 use euston_cloud::provider::{Exec, ExecConfig, Local, LocalConfig};
 use euston_cloud::{Cloud, CloudProvider, JoinTarget, Settings, Timing};
+use euston_machine::text_file;
+use euston_plane::Pki;
 use euston_scheduler::Profile;
 use serde::Deserialize;
 
 use crate::parse::duration;
-use crate::plane::Pki;
 use crate::registration::Provider;
-use crate::text_file;
 
 /// As for the nodes of `euston dev`: a developer's disk is often nearly full.
 const LOCAL_EVICTION: &str = "--eviction-hard=memory.available<100Mi,nodefs.available<100Mi";

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Command};
+use euston_machine::text_file;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 
 use crate::config_flag::FLAG;
-use crate::text_file;
 
 /// The values of each flag, as written.
 type Settings = BTreeMap<String, Vec<String>>;

@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use euston_agent::{HOLLOW_TAINT, HollowConfig, HollowNodes};
+use euston_machine::machine;
 use serde::Serialize;
 
 use crate::agent::AgentArgs;
 use crate::global::Global;
 use crate::output::Format;
 use crate::signals::Signals;
-use crate::{cluster, machine, output, plane};
+use crate::{cluster, output};
 
 /// How long the deletion of all nodes may take.
 const STOP: Duration = Duration::from_secs(60);
@@ -33,7 +34,7 @@ struct Started<'a> {
 pub(crate) async fn run(count: u32, args: AgentArgs, global: &Global) -> anyhow::Result<()> {
     let begun = Instant::now();
     let mut signals = Signals::new()?;
-    plane::raise_file_limit();
+    machine::raise_file_limit();
     let name = machine::name(Some(args.name.as_deref().unwrap_or(NAME)))?;
     let (client, servers) = cluster::connect(global).await?;
     let nodes = HollowNodes::start(HollowConfig {
@@ -48,7 +49,7 @@ pub(crate) async fn run(count: u32, args: AgentArgs, global: &Global) -> anyhow:
         () = signals.next() => false,
     };
     if registered {
-        crate::systemd::ready();
+        euston_machine::systemd::ready();
         let seconds = begun.elapsed().as_secs_f64();
         match global.output {
             Format::Json => {

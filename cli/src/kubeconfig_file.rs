@@ -3,9 +3,8 @@
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
 use anyhow::Context;
+use euston_machine::text_file;
 use kube::config::Kubeconfig;
-
-use crate::text_file;
 
 /// Enough for the embedded certificates of thousands of clusters.
 const BYTES_MAX: u64 = 32 << 20;

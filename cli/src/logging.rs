@@ -36,7 +36,7 @@ pub(crate) fn start(options: &LoggingArgs, verbose: u8) {
     // informers log failures that persist. kube also logs failed requests, which their callers report.
     let asked = match verbose {
         0 => {
-            "warn,kube_runtime::watcher=error,kube_client::client::builder=off,raft_store::leader=info,euston::reload=info"
+            "warn,kube_runtime::watcher=error,kube_client::client::builder=off,raft_store::leader=info,euston_supervisor::reload=info"
         }
         1 => "warn,kube_runtime::watcher=error,euston=info,raft_store=info",
         2 => "info,euston=debug,raft_store=debug",

@@ -13,7 +13,6 @@ mod cluster;
 mod config_file;
 mod config_flag;
 mod dashboard;
-mod data_dir;
 mod db;
 mod deploy;
 mod dev;
@@ -29,22 +28,16 @@ mod kubeconfig;
 mod kubeconfig_file;
 mod kv;
 mod logging;
-mod machine;
-mod management;
 mod manual;
 mod member;
 mod new;
-mod node;
 mod node_images;
 mod node_options;
 mod node_plan;
 mod node_process;
-mod object_watch;
 mod output;
 mod parse;
 mod partial_file;
-mod permissions;
-mod plane;
 mod project;
 mod proxy;
 mod registration;
@@ -58,23 +51,19 @@ mod snapshot;
 mod spin_project;
 mod store;
 mod streaming;
-mod supervisor;
-mod systemd;
-mod telemetry;
-mod text_file;
 mod token;
 mod version;
 mod volume;
-mod volume_transfer;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use args::{Cli, Command};
 use clap::{CommandFactory, Parser};
+use euston_machine::{systemd, telemetry};
+use euston_supervisor::reload::{Inheritance, Invocation};
+use euston_supervisor::{protocol, sandbox_host};
 use node_plan::Flags;
-use reload::{Inheritance, Invocation};
-use supervisor::protocol;
 
 #[global_allocator]
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
@@ -83,7 +72,7 @@ static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 fn main() -> ExitCode {
     // The internal modes are not subcommands, because they must run before any thread starts or file is opened.
     let mut arguments: Vec<_> = std::env::args_os().collect();
-    let [is_compiler, is_node, is_plan] = [plane::COMPILE, protocol::NODE, protocol::PLAN]
+    let [is_compiler, is_node, is_plan] = [sandbox_host::COMPILE, protocol::NODE, protocol::PLAN]
         .map(|mode| arguments.get(1).is_some_and(|first| first == mode));
     if is_compiler {
         return euston_sandbox::compile_for_parent();
@@ -153,7 +142,7 @@ async fn run(
     let format = cli.global.output;
     match &cli.command {
         Command::Server(options) => {
-            Box::pin(options.operations.prepare(options)).await?;
+            Box::pin(server::prepare(options)).await?;
             let invocation = invocation(&cli.command, arguments, inheritance)?;
             Box::pin(server::run(options, format, invocation)).await
         }
@@ -183,7 +172,7 @@ async fn run_command(cli: Cli) -> anyhow::Result<()> {
     match cli.command {
         Command::Dev(options) => {
             if let Some(dir) = &options.data_dir {
-                Box::pin(certificate::check_ca("dev", dir)).await?;
+                Box::pin(euston_plane::certificate::check_ca("dev", dir)).await?;
             }
             Box::pin(dev::run(*options, global.output)).await
         }
@@ -192,7 +181,7 @@ async fn run_command(cli: Cli) -> anyhow::Result<()> {
         }
         // `run` has handled these.
         Command::Server(_) | Command::Agent(_) => Ok(()),
-        Command::Reload(options) => reload::command::run(&options, global.output).await,
+        Command::Reload(options) => reload::run(&options, global.output).await,
         Command::Deploy(options) => Box::pin(deploy::run(&options, &global)).await,
         Command::New(options) => new::run(&options, global.output).await,
         Command::App(args) => Box::pin(app::run(&args, &global)).await,

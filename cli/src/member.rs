@@ -8,11 +8,11 @@ use euston_join::client::{
     disarm_alarms, list_alarms, list_members, move_leader, promote_member, remove_member,
 };
 use euston_join::{AlarmList, GroupId, MemberList};
+use euston_plane::server::retirement::service::{PATH, Proof};
 use serde_json::json;
 
 use crate::global::Global;
 use crate::output::Format;
-use crate::server::retirement::service::{PATH, Proof};
 use crate::{cluster, output};
 
 /// A little more than the longest timeout of the store.

@@ -7,8 +7,7 @@ use clap::Args;
 use euston_agent::AgentConfig;
 use euston_api::quantity::Quantity;
 use euston_images::{CredentialProviders, Mirror, Reference, RegistryCa, RegistrySettings};
-
-use crate::text_file;
+use euston_machine::text_file;
 
 /// Room for some small images; with less, every pull would push out the last one.
 const DISK_MIN: i64 = 64 << 20;

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory};
+use euston_machine::machine;
+use euston_supervisor::child::{Confinement, Spec};
+use euston_supervisor::protocol::{NodePlan, Plan, VERSION};
 
 use crate::args::{Cli, Command};
-use crate::node_process::{Confinement, Spec};
-use crate::supervisor::protocol::{NodePlan, Plan, VERSION};
-use crate::{config_flag, machine};
+use crate::config_flag;
 
 /// A server's flags that can name a file or directory with keys or tokens.
 const SECRET_FLAGS: [&str; 7] = [

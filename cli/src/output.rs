@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+pub(crate) use euston_machine::describe::{sentence, size};
 use serde::Serialize;
 
 /// A wider cell shifts the rest of its own row, instead of padding every other row.
@@ -13,21 +14,6 @@ pub(crate) enum Format {
     Text,
     /// JSON
     Json,
-}
-
-/// Joins an error and its causes into one sentence, omitting causes that are already in the text.
-pub(crate) fn sentence(error: &anyhow::Error) -> String {
-    let mut text = String::new();
-    for cause in error.chain() {
-        let cause = cause.to_string();
-        if text.is_empty() {
-            text = cause;
-        } else if !text.contains(&cause) {
-            text.push_str(": ");
-            text.push_str(&cause);
-        }
-    }
-    text
 }
 
 /// Prints a value as indented JSON.
@@ -89,21 +75,6 @@ pub(crate) fn table(header: &[&str], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// Formats a number of bytes with a binary unit.
-pub(crate) fn size(bytes: u64) -> String {
-    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
-    if bytes < 1024 {
-        return format!("{bytes} B");
-    }
-    let mut value = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    format!("{value:.1} {}", UNITS[unit])
-}
-
 /// Escapes control characters, so that text from an image or a database cannot control the terminal.
 pub(crate) fn printable(text: &str) -> String {
     let mut printable = String::with_capacity(text.len());
@@ -119,7 +90,6 @@ pub(crate) fn printable(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use anyhow::Context;
 
     #[test]
     fn columns_line_up() {
@@ -131,32 +101,5 @@ mod tests {
             table(&["NAME", "N"], &rows),
             "NAME     N\na        1\nlonger   2\n"
         );
-    }
-
-    #[test]
-    fn sizes_read_well() {
-        for (bytes, expect) in [
-            (0, "0 B"),
-            (1023, "1023 B"),
-            (1024, "1.0 KiB"),
-            (1536, "1.5 KiB"),
-            (5 << 20, "5.0 MiB"),
-            (u64::MAX, "16777216.0 TiB"),
-        ] {
-            assert_eq!(size(bytes), expect);
-        }
-    }
-
-    #[test]
-    fn an_error_is_one_sentence_without_repetitions() {
-        let inner = anyhow::anyhow!("no such file");
-        let error = Err::<(), _>(inner)
-            .context("cannot read a.yaml")
-            .unwrap_err();
-        assert_eq!(sentence(&error), "cannot read a.yaml: no such file");
-        let error = Err::<(), _>(anyhow::anyhow!("x"))
-            .context("cannot: x")
-            .unwrap_err();
-        assert_eq!(sentence(&error), "cannot: x");
     }
 }

@@ -3,11 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use euston_machine::text_file;
 pub(crate) use euston_project::File;
 use euston_project::{SpinManifest, values};
 use euston_spin::MANIFEST_FILE;
-
-use crate::text_file;
 
 pub(crate) const FILE: &str = "euston.toml";
 /// The label on everything that `euston deploy` creates. Its value is the workload's name.

@@ -4,9 +4,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
+use euston_machine::text_file;
 use euston_scheduler::Profile;
-
-use crate::text_file;
 
 /// How pods are placed.
 #[derive(Args, Debug, Clone, Default)]

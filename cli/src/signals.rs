@@ -28,6 +28,6 @@ impl Signals {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
         }
-        crate::systemd::stopping();
+        euston_machine::systemd::stopping();
     }
 }

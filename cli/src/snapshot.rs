@@ -6,6 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::Subcommand;
+use euston_backup::service::{BYTES_ABOUT, PATH};
+use euston_machine::data_dir::DataDir;
+use euston_machine::{machine, permissions};
+use euston_plane::server::retirement;
 use http::Request;
 use http_body_util::BodyExt;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -13,11 +17,9 @@ use raft_store::{NewGroup, SnapshotFormat, SnapshotStatus, Txn, revisions_to_ski
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use crate::data_dir::DataDir;
 use crate::global::Global;
 use crate::output::Format;
-use crate::server::{backup, retirement};
-use crate::{cluster, machine, output, permissions};
+use crate::{cluster, output};
 
 #[derive(Subcommand, Debug, Clone)]
 pub(crate) enum SnapshotCommand {
@@ -78,7 +80,7 @@ async fn save(file: &Path, global: &Global) -> anyhow::Result<()> {
     let (client, url) = cluster::connect(global).await?;
     cluster::ca_of_servers(&client, &url).await?;
     let attempt = || format!("cannot save a snapshot of {url} as {shown}");
-    let request = Request::get(backup::PATH).body(crate::streaming::unrepeatable(None).await?)?;
+    let request = Request::get(PATH).body(crate::streaming::unrepeatable(None).await?)?;
     let answer = client.send(request).await.with_context(attempt)?;
     let (head, mut body) = answer.into_parts();
     if !head.status.is_success() {
@@ -92,7 +94,7 @@ async fn save(file: &Path, global: &Global) -> anyhow::Result<()> {
     }
     let about = head
         .headers
-        .get(backup::BYTES_ABOUT)
+        .get(BYTES_ABOUT)
         .and_then(|value| value.to_str().ok()?.parse().ok());
     let progress = progress(about, global.output);
     // Beside the file, and under its name when it is whole and checked.

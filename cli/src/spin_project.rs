@@ -4,10 +4,10 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use euston_machine::text_file;
 use euston_spin::{Download, Project};
 
 use crate::download::fetch;
-use crate::text_file;
 
 /// The registry's limit for a Wasm binary.
 const DOWNLOAD_BYTES_MAX: usize = 512 << 20;

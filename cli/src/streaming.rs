@@ -4,13 +4,12 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use euston_backup::volume_transfer::Chunks;
 use futures::{StreamExt, TryStreamExt};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt, Empty, Limited, StreamBody};
 use kube::client::Body;
-
-use crate::volume_transfer::Chunks;
 
 const ERROR_BYTES_MAX: usize = 64 << 10;
 

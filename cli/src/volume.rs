@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
+use euston_backup::volume_transfer::{Chunks, Reply, claim_path};
 use euston_volumes::Summary;
 use futures::StreamExt;
 use http::Method;
@@ -15,11 +16,10 @@ use tempfile::NamedTempFile;
 use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
 
-use crate::backup::{self, S3Options};
+use crate::backup::{self, S3Args};
 use crate::global::Global;
 use crate::output::Format;
 use crate::partial_file::PartialFile;
-use crate::volume_transfer::{Chunks, Reply, claim_path};
 use crate::{cluster, output, streaming};
 
 /// For the response to begin, and for each further chunk.
@@ -65,7 +65,7 @@ enum VolumeCommand {
         #[arg(long, value_name = "NODE")]
         to: Option<String>,
         #[command(flatten)]
-        s3: S3Options,
+        s3: S3Args,
     },
     /// Move a claim's files to another node. Its pods are stopped meanwhile
     Move {
@@ -122,6 +122,7 @@ pub(crate) async fn run(args: VolumeArgs, global: &Global) -> anyhow::Result<()>
             s3,
             ..
         } => {
+            let s3 = s3.options();
             s3.check_used(from_backup.iter())?;
             let imported = async {
                 let extracted = match &from_backup {
@@ -158,7 +159,7 @@ async fn check(path: &Path) -> anyhow::Result<Summary> {
         let mut start = Vec::new();
         file.by_ref().take(100).read_to_end(&mut start)?;
         ensure!(
-            !backup::is_archive(&start),
+            !euston_backup::archive::is_archive(&start),
             "it is a backup of a cluster; give it to --from-backup"
         );
         Ok(euston_volumes::check(&mut start.chain(file))?)

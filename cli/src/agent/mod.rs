@@ -6,13 +6,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use euston_machine::{machine, ports};
+use euston_supervisor::reload::{Ending, Inheritance, Invocation, Service};
 use serde::Serialize;
 
+use crate::output;
 use crate::output::Format;
 use crate::registration::Provider;
-use crate::reload::{Ending, Inheritance, Invocation, Service};
 use crate::signals::Signals;
-use crate::{machine, output, plane};
 pub(crate) use args::AgentArgs;
 
 const PARENT_POLL: Duration = Duration::from_millis(250);
@@ -47,7 +48,7 @@ pub(crate) async fn run(
     }
     let begun = Instant::now();
     let mut signals = Signals::new()?;
-    plane::raise_file_limit();
+    machine::raise_file_limit();
     let mut service = Service::new(invocation)?;
     let place = tokio::select! {
         place = service.lock(&args.data_dir) => place?,
@@ -60,7 +61,7 @@ pub(crate) async fn run(
     let (node, is_reloading) = (service.supervisor.node(), service.is_reloading());
     let start = async {
         if !is_reloading {
-            plane::until_free(&[SocketAddr::new(address, args.agent_port)]).await;
+            ports::until_free(&[SocketAddr::new(address, args.agent_port)]).await;
         }
         node.prepare(None);
         node.start().await;
@@ -136,7 +137,7 @@ async fn exit_with(parent: u32) {
 
 /// Reports that the node is Ready.
 fn show(started: &Started<'_>, format: Format) -> anyhow::Result<()> {
-    crate::systemd::ready();
+    euston_machine::systemd::ready();
     output::text(&match format {
         Format::Json => format!("{}\n", serde_json::to_string(started)?),
         Format::Text => format!(

@@ -1,26 +1,22 @@
-//! `euston backup`: objects, images, volumes and CA in one archive; and a server's scheduled backups and restore.
+//! `euston backup`: objects, images, volumes and CA in one archive.
 
-mod archive;
-mod catalog;
-mod files;
-mod location;
-mod names;
-mod recovery;
-mod restore;
-mod s3;
-mod s3_options;
-mod schedule;
-mod selection;
-mod source;
-mod transfer;
-mod volume_entries;
-mod volume_source;
+mod flags;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
+use euston_backup::archive::Contents;
+use euston_backup::catalog::{self, Clusters};
+use euston_backup::location::Location;
+use euston_backup::names::{MANUAL, Name};
+use euston_backup::selection::Listed;
+use euston_backup::service::ARCHIVE_PATH;
+use euston_backup::transfer::{self, Depth};
+use euston_backup::volume_entries::State;
+use euston_backup::{Restore, S3Options};
+use euston_machine::machine;
 use http::Method;
 use jiff::Timestamp;
 use serde_json::json;
@@ -29,24 +25,9 @@ use tempfile::NamedTempFile;
 use crate::global::Global;
 use crate::output::Format;
 use crate::parse::duration;
-use crate::{cluster, machine, output, streaming};
-use archive::Contents;
-pub(crate) use archive::is_archive;
-use catalog::Clusters;
-use location::Location;
-use names::{MANUAL, Name};
-pub(crate) use recovery::Recovery;
-pub(crate) use restore::Restore;
-pub(crate) use s3_options::S3Options;
-pub(crate) use schedule::{Schedule, ScheduleOptions};
-use selection::Listed;
-pub(crate) use source::Source;
-use transfer::Depth;
-use volume_entries::State;
-pub(crate) use volume_source::VolumeSource;
+use crate::{cluster, output, streaming};
+pub(crate) use flags::{S3Args, ScheduleArgs};
 
-/// The route that serves an archive.
-pub(crate) const ARCHIVE_PATH: &str = "/euston/v1/backup";
 /// The default time for nodes to reconnect after a restore: three lease renewals.
 pub(crate) const NODE_GRACE: &str = "30s";
 /// Until the archive begins. The server first copies the images that it lacks.
@@ -57,7 +38,7 @@ pub(crate) struct BackupArgs {
     #[command(subcommand)]
     command: BackupCommand,
     #[command(flatten)]
-    s3: S3Options,
+    s3: S3Args,
 }
 
 #[derive(Subcommand, Debug, Clone)]
@@ -99,7 +80,7 @@ enum BackupCommand {
 /// When the cluster or the location cannot be used, or an archive is damaged.
 pub(crate) async fn run(args: BackupArgs, global: &Global) -> anyhow::Result<()> {
     use BackupCommand::{List, Save, Verify};
-    let (s3, format) = (&args.s3, global.output);
+    let (s3, format) = (&args.s3.options(), global.output);
     let (Save { location }
     | List { location }
     | Verify { location }

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use euston_client::{Api, errors};
+use euston_machine::machine;
 use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use serde_json::json;
 
+use crate::output;
 use crate::output::Format;
-use crate::{machine, output};
 
 /// A little more than the API server's own limit.
 const TIMEOUT: Duration = Duration::from_secs(65);

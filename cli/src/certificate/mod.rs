@@ -1,10 +1,6 @@
-//! `euston certificate`, and its counterpart in a control plane.
+//! `euston certificate`
 
 mod adopt;
-mod missing;
-mod renewer;
-mod report;
-mod service;
 mod table;
 
 use std::collections::{BTreeMap, HashSet};
@@ -13,6 +9,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
+use euston_machine::text_file;
+use euston_plane::certificate::report::{
+    ClusterReport, Machine, PATH, Progress, Report, Role, State,
+};
 use http::Method;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -21,12 +21,6 @@ use crate::global::Global;
 use crate::output::Format;
 use crate::parse::duration;
 use crate::{cluster, output};
-pub(crate) use missing::check_ca;
-pub(crate) use renewer::Renewer;
-use report::{ClusterReport, Machine, PATH, Progress, Report, Role, State};
-
-use crate::text_file;
-pub(crate) use service::Service;
 
 /// For one request, in which the server queries every machine.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(280);

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, SystemTime};
 
+use euston_plane::certificate::renewer::{CA_NOTICE, timestamp};
+use euston_plane::certificate::report::{Machine, State};
 use euston_tls::Certificate;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::renewer::CA_NOTICE;
-use super::report::{Machine, State};
 use crate::output;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -27,10 +27,6 @@ pub(super) struct Row {
     days_left: u64,
     /// `ok`, `expiring`, `expired` or `not yet valid`.
     pub(super) status: &'static str,
-}
-
-pub(super) fn timestamp(time: SystemTime) -> Timestamp {
-    Timestamp::try_from(time).unwrap_or(Timestamp::MAX)
 }
 
 /// One row per distinct certificate, and a sentence for each machine or certificate that is unreadable.

@@ -5,9 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
+use euston_backup::volume_transfer::Chunks;
 use euston_client::errors;
 use euston_data::Name;
 use euston_data::execute::{self, MESSAGE_BYTES_MAX};
+use euston_database_service::protocol::{Availability, DATABASES};
+use euston_machine::text_file;
+use euston_management::Reply;
 use futures::StreamExt;
 use http::Method;
 use http::header::CONTENT_LENGTH;
@@ -15,11 +19,7 @@ use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
 
-use super::protocol::{Availability, DATABASES};
-use crate::management::Reply;
 use crate::streaming;
-use crate::text_file;
-use crate::volume_transfer::Chunks;
 
 /// For the response to begin, and for each further chunk.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);

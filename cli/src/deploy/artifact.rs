@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, anyhow, ensure};
 use euston_interfaces::Export;
+use euston_machine::text_file;
 use euston_project::values::{DEFAULT_LABEL, Sql};
 use euston_sandbox::{ImageInfo, inspect};
 
@@ -14,7 +15,7 @@ use super::plan::{Guest, Inputs, Plan};
 use super::variables;
 use crate::db::client::read_script;
 use crate::image::Source;
-use crate::{output, text_file};
+use crate::output;
 
 /// Guests of this size contain an interpreter, whose memory is expensive to set up for each request.
 const LARGE_BYTES: u64 = 4 << 20;

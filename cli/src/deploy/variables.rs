@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
+use euston_machine::text_file;
 use euston_project::values::{self, SecretReference, Variable};
 use euston_spin::{App, variable_env_name};
 
 use super::args::DeployArgs;
-use crate::text_file;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Setting {

@@ -11,15 +11,16 @@ use euston_apiserver::{ApiServer, MASTERS};
 use euston_heartbeat::HeartbeatConfig;
 use euston_images::NoPeers;
 use euston_join::JoinService;
+use euston_machine::data_dir::DataDir;
+use euston_machine::{kubeconfig, ports};
+use euston_plane::server::group::StoreGroup;
+use euston_plane::{Parts, Pki, Plane};
+use euston_supervisor::sandbox_host;
 use kube::Client;
 
 use super::args::DevArgs;
 use super::args::NODES_MAX;
 use super::nodes;
-use crate::data_dir::DataDir;
-use crate::kubeconfig;
-use crate::plane::{self, Parts, Pki, Plane};
-use crate::server::group::StoreGroup;
 
 /// How long all pods of a node may take to stop.
 const AGENT_STOP: Duration = Duration::from_secs(5);
@@ -49,15 +50,16 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
     let of_agents = (1..=args.nodes)
         .map(|number| SocketAddr::from((DevArgs::node_address(number), args.agent_port)));
     let ports: Vec<_> = [address].into_iter().chain(of_agents).collect();
-    plane::until_free(&ports).await;
-    let listener = plane::listen(address).await?;
+    ports::until_free(&ports).await;
+    let listener = ports::listen(address).await?;
     let code = place.code_cache();
     let new = match args.optimized_only {
         true => euston_sandbox::Runtime::new,
         false => euston_sandbox::Runtime::for_development,
     };
-    let (store, runtime) = tokio::try_join!(open_store(&place), plane::make_runtime(&code, new))?;
-    let images = plane::open_registry(&place.images(), &store, Arc::new(NoPeers)).await?;
+    let (store, runtime) =
+        tokio::try_join!(open_store(&place), sandbox_host::make_runtime(&code, new))?;
+    let images = euston_plane::open_registry(&place.images(), &store, Arc::new(NoPeers)).await?;
     // A handful of signatures and small files; not worth a thread of its own.
     let pki = Pki::open(&place.pki(), &euston_tls::loopback_sans(NODES_MAX))?;
     let url = format!("https://{address}");
@@ -70,7 +72,7 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
     // The nodes of a cloud are separate processes, which join with a token and can fail alone.
     let group = cloud.is_some().then(|| store.clone());
     let mut parts = Parts::default();
-    let config = plane::Config {
+    let config = euston_plane::Config {
         store,
         data_dir: place.path(),
         peer_port: None,

@@ -1,11 +1,11 @@
 //! The cloud provider of `euston dev`.
 
 use euston_cloud::Cloud;
+use euston_machine::data_dir::DataDir;
+use euston_plane::Pki;
 
 use super::args::DevArgs;
 use crate::cloud::Host;
-use crate::data_dir::DataDir;
-use crate::plane::Pki;
 
 pub(super) fn build(
     args: &DevArgs,

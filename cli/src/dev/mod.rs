@@ -13,10 +13,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use euston_images::ImageClient;
+use euston_machine::machine;
 
 use crate::output::Format;
 use crate::signals::Signals;
-use crate::{image, output, plane, sessions};
+use crate::{image, output, sessions};
 pub(crate) use args::DevArgs;
 use boot::Cluster;
 use summary::Summary;
@@ -36,7 +37,7 @@ pub(crate) async fn run(args: DevArgs, format: Format) -> anyhow::Result<()> {
     let started = Instant::now();
     // Before anything exists that would have to be cleaned up.
     let mut signals = Signals::new()?;
-    plane::raise_file_limit();
+    machine::raise_file_limit();
     let (cluster, mut parts) = tokio::select! {
         started = Box::pin(boot::start(&args)) => started?,
         () = signals.next() => return Ok(()),
@@ -74,7 +75,7 @@ async fn serve(
         })??;
     let ready = started.elapsed();
     let _recorded = record(cluster);
-    crate::systemd::ready();
+    euston_machine::systemd::ready();
     let mut summary = Summary::new(cluster, args, ready);
     if !quiet {
         output::text(&summary.cluster_text())?;

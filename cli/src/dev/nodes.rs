@@ -4,13 +4,13 @@ use std::net::IpAddr;
 
 use anyhow::Context;
 use euston_agent::{Agent, AgentConfig, Heartbeat};
+use euston_machine::data_dir::DataDir;
+use euston_machine::node;
+use euston_plane::Pki;
 use euston_sandbox::Runtime;
 use kube::Client;
 
 use super::args::DevArgs;
-use crate::data_dir::DataDir;
-use crate::node;
-use crate::plane::Pki;
 
 /// The default eviction thresholds.
 const DEV_EVICTION: &str = "memory.available<100Mi,nodefs.available<100Mi";

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use euston_client::Api;
+use euston_machine::object_watch;
 use futures::TryStreamExt;
 use indicatif::{ProgressBar, ProgressStyle};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -16,7 +17,6 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::manifest::Applied;
-use crate::object_watch;
 
 /// After this time the wait ends and the reasons are shown. The cluster keeps trying.
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -1,24 +1,21 @@
-//! `euston encryption`, and its counterpart in a control plane.
+//! `euston encryption`, and the flags for encryption at rest.
 
-mod discard;
-mod keys;
-mod report;
-mod service;
+mod flags;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::Subcommand;
+use euston_plane::encryption::discard;
+use euston_plane::encryption::report::{PATH, Report};
 use http::Request;
 use serde_json::json;
 
 use crate::global::Global;
 use crate::output::Format;
 use crate::{cluster, output};
-pub(crate) use keys::{EncryptionArgs, ProviderKeys};
-use report::{PATH, Report};
-pub(crate) use service::Service;
+pub(crate) use flags::EncryptionArgs;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(280);
 
@@ -78,9 +75,36 @@ pub(crate) async fn run(command: EncryptionCommand, global: &Global) -> anyhow::
     };
     match global.output {
         Format::Json => output::json(&report)?,
-        Format::Text => output::text(&report.text())?,
+        Format::Text => output::text(&text(&report))?,
     }
     let problems = report.problems();
     ensure!(problems.is_empty(), "{}", problems.join("; "));
     Ok(())
+}
+
+fn text(report: &Report) -> String {
+    let status = &report.status;
+    let (Some(number), Some(created), Some(wrapped_by)) =
+        (status.data_key, status.created, &status.wrapped_by)
+    else {
+        return format!(
+            "Encryption at rest is off: {} Secrets and signing keys are stored in plaintext.\nRun `euston encryption enable`.\n",
+            status.plaintext
+        );
+    };
+    let mut text = format!(
+        "Encryption at rest is on.\n  data key    {number}, created at {created:.0}\n  wrapped by  {wrapped_by}\n  values      {} with this key, {} with an older key, {} in plaintext\n",
+        status.current, status.older, status.plaintext
+    );
+    let mut firsts = report
+        .servers
+        .iter()
+        .filter_map(|server| server.keys.first());
+    if status.migrating {
+        text +=
+            "A migration is running or was interrupted; `euston encryption enable` resumes it.\n";
+    } else if let Some(next) = firsts.find(|key| key.fingerprint != wrapped_by.fingerprint) {
+        text += &format!("Run `euston encryption rotate` to use {next}.\n");
+    }
+    text
 }

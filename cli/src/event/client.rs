@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
+use euston_backup::volume_transfer::Chunks;
+use euston_event_service::protocol::{KEEP_ALIVE, TailLine, dead_letters_path, events_path};
 use euston_events::Event;
 use euston_events::config::{Name, SubscriptionKey};
+use euston_management::Reply;
 use futures::{StreamExt, TryStreamExt};
 use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::protocol::{KEEP_ALIVE, TailLine, dead_letters_path, events_path};
-use crate::management::Reply;
 use crate::output::printable;
 use crate::streaming;
-use crate::volume_transfer::Chunks;
 
 /// For a response to begin, and for each further chunk.
 const TIMEOUT: Duration = Duration::from_secs(40);

@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand, value_parser};
 use euston_api::names::{dns1123_label, dns1123_subdomain};
+use euston_event_service::protocol::{LIST_MAX, TailLine};
 use euston_events::config::{Kind, Name, SubscriptionKey};
 use euston_events::{EVENT_BYTES_MAX, Event};
 use http::StatusCode;
@@ -15,7 +16,6 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::client::{self, Refused, Tail};
-use super::protocol::{LIST_MAX, TailLine};
 use crate::global::Global;
 use crate::output::{Format, printable};
 use crate::{cluster, output};

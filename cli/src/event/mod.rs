@@ -1,11 +1,6 @@
-//! `euston event`, and the routes behind it.
+//! `euston event`: the [`command`] and its [`client`].
 
-mod access;
 mod client;
 mod command;
-mod operation;
-mod protocol;
-mod service;
 
 pub(crate) use command::{EventArgs, run};
-pub(crate) use service::router;

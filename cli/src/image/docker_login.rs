@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use euston_images::Keyring;
+use euston_machine::text_file;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
-use crate::{output, text_file};
+use crate::output;
 
 /// A helper may ask for the passphrase of a keychain.
 const HELPER_TIMEOUT: Duration = Duration::from_secs(60);

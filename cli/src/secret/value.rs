@@ -4,9 +4,8 @@ use std::io::{BufRead, IsTerminal, Read};
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use euston_machine::text_file;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
-
-use crate::text_file;
 
 /// Linux's terminal driver silently cuts a line at this length.
 const TERMINAL_LINE_BYTES_MAX: usize = 4095;

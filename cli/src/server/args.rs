@@ -9,7 +9,7 @@ use euston_heartbeat::HeartbeatConfig;
 
 use crate::acme::AcmeArgs;
 use crate::api_options::ApiArgs;
-use crate::backup::{NODE_GRACE, S3Options, ScheduleOptions};
+use crate::backup::{NODE_GRACE, S3Args, ScheduleArgs};
 use crate::cloud::CloudArgs;
 use crate::config_flag::ConfigFile;
 use crate::encryption::EncryptionArgs;
@@ -97,7 +97,7 @@ pub(crate) struct ServerArgs {
 #[derive(Args, Debug, Clone)]
 pub(crate) struct OperationsOptions {
     #[command(flatten)]
-    pub(super) schedule: ScheduleOptions,
+    pub(super) schedule: ScheduleArgs,
     /// Restore this backup into the empty data directory before starting: a file, s3://BUCKET/KEY.tar, or the newest
     /// backup in a directory or under an S3 prefix. Later starts with the same value continue with the restored data
     #[arg(long, value_name = "LOCATION", conflicts_with = "join")]
@@ -106,7 +106,7 @@ pub(crate) struct OperationsOptions {
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = NODE_GRACE, requires = "restore_from")]
     pub(super) restore_node_grace: Duration,
     #[command(flatten)]
-    pub(super) s3: S3Options,
+    pub(super) s3: S3Args,
 }
 
 /// Flags for the detection of lost nodes.

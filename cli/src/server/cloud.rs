@@ -1,10 +1,10 @@
 //! The cloud provider of `euston server`.
 
 use euston_cloud::Cloud;
+use euston_plane::Pki;
 
 use super::args::ServerArgs;
 use crate::cloud::Host;
-use crate::plane::Pki;
 
 pub(super) fn build(
     args: &ServerArgs,

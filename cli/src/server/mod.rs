@@ -1,32 +1,24 @@
 //! `euston server`: a member of a cluster's control plane, with a node of its own.
 
 mod args;
-pub(crate) mod backup;
-mod boot;
 mod cloud;
-mod code;
-mod duplicate;
-pub(crate) mod group;
-mod member;
-mod node;
-mod operations;
-pub(crate) mod retirement;
+mod launch;
 mod summary;
 
 use std::path::Path;
 use std::time::Instant;
 
 use anyhow::bail;
-use euston_apiserver::MASTERS;
-use euston_tls::PeerIdentity;
+use euston_machine::machine;
+use euston_plane::server::retirement::marker::Retired;
+use euston_supervisor::reload::{Ending, Inheritance, Invocation, Service};
 
-use self::retirement::marker::Retired;
+use crate::output;
 use crate::output::Format;
-use crate::reload::{Ending, Inheritance, Invocation, Service};
 use crate::signals::Signals;
-use crate::{output, plane};
 
 pub(crate) use args::ServerArgs;
+pub(crate) use launch::prepare;
 
 /// Runs the server until a signal, or until a part of it fails. After a reload, returns what the new binary continues with.
 ///
@@ -39,7 +31,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Option<Inheritance>> {
     let started = Instant::now();
     let mut signals = Signals::new()?;
-    plane::raise_file_limit();
+    machine::raise_file_limit();
     if let Some(token) = args
         .token
         .as_deref()
@@ -50,7 +42,7 @@ pub(crate) async fn run(
     }
     let mut service = Service::new(invocation)?;
     let (lock, node) = (service.lock(&args.data_dir), service.supervisor.node());
-    let boot = Box::pin(boot::start(args, lock, node, service.api_listener()));
+    let boot = Box::pin(launch::start(args, lock, node, service.api_listener()));
     let booted = tokio::select! {
         booted = boot => booted.map(Some),
         failure = service.supervisor.failure() => Err(failure),
@@ -65,7 +57,7 @@ pub(crate) async fn run(
             service.ready(&server.place);
         } else {
             tokio::select! {
-                ready = Box::pin(summary::ready(&server)) => ready?,
+                ready = Box::pin(server.ready()) => ready?,
                 failure = service.supervisor.failure() => return Err(failure),
             }
             service.ready(&server.place);
@@ -113,10 +105,4 @@ pub(crate) async fn run(
         Err(Err(failure)) => Err(failure),
         Ok(_) => Ok(None),
     }
-}
-
-/// Whether a request has a certificate with full rights: an administrator's or a server's.
-fn may_everything(extensions: &http::Extensions) -> bool {
-    let caller = extensions.get::<PeerIdentity>();
-    caller.is_some_and(|who| who.organizations.iter().any(|o| o == MASTERS))
 }

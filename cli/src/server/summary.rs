@@ -3,17 +3,12 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
-use euston_join::tokens::{self, NewToken};
 use euston_join::{GroupId, Role};
-use euston_tls::Fingerprint;
-use euston_tls::files::{self, Access};
-use jiff::Timestamp;
+use euston_plane::server::{Origin, Server};
 use serde::Serialize;
 
-use super::boot::{Origin, Server};
+use crate::output;
 use crate::output::Format;
-use crate::{node, output};
 
 /// A description of the server; `-o json` prints it unchanged.
 #[derive(Serialize)]
@@ -35,32 +30,15 @@ struct Summary {
     ready_seconds: f64,
 }
 
-/// Creates the tokens of a new cluster, and waits for the node.
-///
-/// # Errors
-/// When the tokens cannot be created, or the node cannot be watched.
-pub(super) async fn ready(server: &Server) -> anyhow::Result<()> {
-    if server.origin == Origin::First {
-        first_tokens(server).await?;
-    }
-    match (server.has_node, server.origin) {
-        (false, _) => {}
-        // Its node may be running pods, which must not end because the quorum is lost again.
-        (true, Origin::Back) => node::ready_eventually(&server.admin, &server.name).await,
-        (true, _) => node::ready_soon(&server.admin, &server.name).await?,
-    }
-    Ok(())
-}
-
 /// Prints the summary.
 ///
 /// # Errors
 /// When stdout is closed.
 pub(super) fn show(server: &Server, started: Instant, format: Format) -> anyhow::Result<()> {
-    crate::systemd::ready();
+    euston_machine::systemd::ready();
     let ready = started.elapsed();
     let status = server.plane.store.status();
-    let token = |role| Some(token_file(server, role)).filter(|file| file.is_file());
+    let token = |role| Some(server.token_file(role)).filter(|file| file.is_file());
     let summary = Summary {
         name: server.name.clone(),
         api: format!("https://{}", server.api),
@@ -111,30 +89,4 @@ fn text(summary: &Summary, server: &Server, ready: Duration) -> String {
         );
     }
     text + crate::logging::stop_hint()
-}
-
-fn token_file(server: &Server, role: Role) -> PathBuf {
-    server.place.tokens().join(role.as_str())
-}
-
-/// The tokens of a new cluster, in files that only their owner can read.
-async fn first_tokens(server: &Server) -> anyhow::Result<()> {
-    let ca = Fingerprint::of_ca(&server.ca_pem)?;
-    for role in [Role::Server, Role::Agent] {
-        let new = NewToken {
-            role,
-            ttl: None,
-            description: "made with the cluster".to_owned(),
-            created_by: server.name.clone(),
-        };
-        let token = tokens::create(&server.admin, &new, ca, Timestamp::now())
-            .await
-            .context("cannot make the cluster's first tokens; `euston token create` makes more")?;
-        files::write(
-            &token_file(server, role),
-            &format!("{token}\n"),
-            Access::Owner,
-        )?;
-    }
-    Ok(())
 }

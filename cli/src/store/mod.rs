@@ -8,6 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use euston_machine::data_dir::DataDir;
+use euston_machine::{machine, permissions, text_file};
 use euston_tls::{ClientAuth, Identity, client_config, server_config};
 use raft_store_etcd::{InitialState, Member, MemberConfig, MemberTls, initial_cluster};
 use raft_store_peer::PeerTls;
@@ -17,11 +19,9 @@ use args::State;
 pub(crate) use args::StoreArgs;
 pub(crate) use tuning::StoreOptions;
 
-use crate::data_dir::DataDir;
+use crate::output;
 use crate::output::Format;
 use crate::signals::Signals;
-use crate::text_file;
-use crate::{output, permissions, plane};
 
 /// Runs a member until a signal, or until it stops by itself.
 ///
@@ -36,13 +36,13 @@ pub(crate) async fn run(args: StoreArgs, format: Format) -> anyhow::Result<()> {
         permissions::OF_STORE,
     );
     // Each client connection takes a file descriptor.
-    plane::raise_file_limit();
+    machine::raise_file_limit();
     let member = tokio::select! {
         started = Box::pin(Member::start(config)) => started?,
         () = signals.next() => return Ok(()),
     };
     say(&member, format)?;
-    crate::systemd::ready();
+    euston_machine::systemd::ready();
     Box::pin(member.run(signals.next())).await?;
     Ok(())
 }

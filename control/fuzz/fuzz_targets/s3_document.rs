@@ -1,7 +1,7 @@
 #![no_main]
 
 // The CLI has no library to link.
-#[path = "../../../cli/src/backup/s3/document.rs"]
+#[path = "../../backup/src/s3/document.rs"]
 mod document;
 
 libfuzzer_sys::fuzz_target!(|xml: &str| {

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
 use anyhow::{Context, ensure};
+use euston_machine::text_file;
 
-use crate::{download, text_file};
+use crate::download;
 
 /// The size of one manifest, so that an endless stream cannot exhaust memory.
 const BYTES_MAX: usize = 256 << 20;

@@ -1,0 +1,208 @@
+//! Scheduled backups with retention.
+//!
+//! The location is the only state: a backup is due when its newest archive of this cluster is an interval old. So a
+//! restart neither skips nor repeats one, and servers that share a location need no coordination.
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use euston_machine::describe;
+use jiff::Timestamp;
+use prometheus::{IntCounter, IntGauge, Registry, TextEncoder};
+
+use crate::catalog;
+use crate::location::Location;
+use crate::names::{MANUAL, Name};
+use crate::s3_options::S3Options;
+use crate::selection;
+use crate::selection::Listed;
+use crate::source::Source;
+use crate::transfer;
+use crate::transfer::Depth;
+
+/// The longest time between two looks at the wall clock.
+const CLOCK_CHECK: Duration = Duration::from_secs(30);
+/// The longest pause after a failure.
+const RETRY: Duration = Duration::from_secs(60);
+/// The longest time that a follower leaves the leader to write a backup that is due.
+const FOLLOWER_DELAY: Duration = Duration::from_secs(10 * 60);
+
+pub struct ScheduleOptions {
+    location: String,
+    interval: Duration,
+    keep: usize,
+    s3: S3Options,
+}
+
+impl ScheduleOptions {
+    /// `location` is a directory or `s3://BUCKET/PREFIX`, where the newest `keep` archives stay.
+    pub fn new(location: String, interval: Duration, keep: usize, s3: S3Options) -> Self {
+        Self {
+            location,
+            interval,
+            keep,
+            s3,
+        }
+    }
+
+    /// Rejects a location that cannot work. An unreachable S3 service does not prevent a start.
+    pub fn check(&self) -> anyhow::Result<()> {
+        let text = &self.location;
+        if let Location::Directory(dir) =
+            Location::new(text, &self.s3).context("cannot use --backup-to")?
+        {
+            ensure!(
+                !dir.is_file(),
+                "cannot use --backup-to: {text} is a file, not a directory"
+            );
+        }
+        Ok(())
+    }
+}
+
+pub struct Schedule {
+    options: ScheduleOptions,
+    source: Source,
+    metrics: Metrics,
+}
+
+struct Metrics {
+    registry: Registry,
+    newest: IntGauge,
+    missing: IntGauge,
+    failures: IntCounter,
+}
+
+impl Metrics {
+    fn new() -> prometheus::Result<Self> {
+        let metrics = Self {
+            registry: Registry::new(),
+            newest: IntGauge::new(
+                "euston_backup_last_success_timestamp_seconds",
+                "When the newest scheduled backup was taken; 0 if there is none.",
+            )?,
+            missing: IntGauge::new(
+                "euston_backup_missing_volumes",
+                "Volumes that the newest scheduled backup could not read.",
+            )?,
+            failures: IntCounter::new(
+                "euston_backup_failures_total",
+                "Failed attempts of this server to take a scheduled backup or to apply the retention.",
+            )?,
+        };
+        metrics
+            .registry
+            .register(Box::new(metrics.newest.clone()))?;
+        metrics
+            .registry
+            .register(Box::new(metrics.missing.clone()))?;
+        metrics
+            .registry
+            .register(Box::new(metrics.failures.clone()))?;
+        Ok(metrics)
+    }
+}
+
+impl Schedule {
+    pub fn new(options: ScheduleOptions, source: Source) -> anyhow::Result<Self> {
+        Ok(Self {
+            options,
+            source,
+            metrics: Metrics::new()?,
+        })
+    }
+
+    pub fn metrics(&self) -> impl Fn() -> String + Send + use<> {
+        let registry = self.metrics.registry.clone();
+        move || {
+            let text = TextEncoder::new().encode_to_string(&registry.gather());
+            text.unwrap_or_default()
+        }
+    }
+
+    /// Runs until it is dropped.
+    pub async fn run(self) {
+        // Servers that start together would all find the first backup due.
+        tokio::time::sleep(self.follower_delay().min(CLOCK_CHECK)).await;
+        loop {
+            if self.is_due()
+                && let Err(error) = Box::pin(self.back_up()).await
+            {
+                self.metrics.failures.inc();
+                let why = describe::sentence(&error);
+                tracing::error!(
+                    "the scheduled backup to {} failed: {why}",
+                    self.options.location
+                );
+                tokio::time::sleep(self.options.interval.min(RETRY)).await;
+            }
+            tokio::time::sleep((self.options.interval / 20).min(CLOCK_CHECK)).await;
+        }
+    }
+
+    fn follower_delay(&self) -> Duration {
+        let store = self.source.store.status();
+        match store.leader == Some(store.member_id) {
+            true => Duration::ZERO,
+            false => (self.options.interval / 4).min(FOLLOWER_DELAY),
+        }
+    }
+
+    fn is_due(&self) -> bool {
+        let delay = self.follower_delay();
+        let newest = self.metrics.newest.get();
+        // A negative age means that the clock was set back.
+        let age = u64::try_from(Timestamp::now().as_second() - newest).map(Duration::from_secs);
+        newest == 0 || !age.is_ok_and(|age| age < self.options.interval.saturating_add(delay))
+    }
+
+    async fn back_up(&self) -> anyhow::Result<()> {
+        let location = Location::new(&self.options.location, &self.options.s3)?;
+        let is_first = self.list(&location).await?.is_empty();
+        if !self.is_due() {
+            return Ok(());
+        }
+        let cluster = self.source.cluster_id();
+        let is_foreign = |name: &Name| name.origin != MANUAL && name.origin != cluster;
+        if is_first && let Some(other) = catalog::list(&location, is_foreign).await?.last() {
+            tracing::warn!(
+                "{} is a backup of another cluster ID, and is kept. If this server has lost its data, restore that archive",
+                location.describe(&other.name.to_string())
+            );
+        }
+        let name = Name {
+            time: Timestamp::now(),
+            origin: cluster,
+        };
+        let (name, chunks) = (name.to_string(), self.source.archive(true).await?);
+        // Loading the snapshot would double the server's memory.
+        let contents = transfer::store(chunks, Depth::Checksums, &location, &name).await?;
+        tracing::info!(
+            bytes = contents.bytes,
+            "saved the backup {}",
+            location.describe(&name)
+        );
+        for volume in contents.missing() {
+            tracing::warn!("the backup {name} lacks the claim {volume}");
+        }
+        let own = self.list(&location).await?;
+        for old in selection::expired(&own, self.options.keep) {
+            let deleted = catalog::delete(&location, old).await;
+            deleted.with_context(|| format!("cannot delete the old backup {}", old.name))?;
+        }
+        location.delete_partial().await
+    }
+
+    /// This cluster's scheduled archives, oldest first. Records the newest.
+    async fn list(&self, location: &Location) -> anyhow::Result<Vec<Listed>> {
+        let cluster = self.source.cluster_id();
+        let all = catalog::list(location, |name| name.origin == cluster).await?;
+        let own = selection::scheduled(all, &cluster, Timestamp::now());
+        let (time, missing) = own.last().map_or((0, 0), |newest| {
+            (newest.name.time.as_second(), newest.missing.len())
+        });
+        self.metrics.newest.set(time);
+        self.metrics.missing.set(missing.try_into()?);
+        Ok(own)
+    }
+}

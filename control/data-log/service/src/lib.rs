@@ -1,0 +1,24 @@
+//! The servers' parts between the Kubernetes API and the data log.
+//!
+//! | Module | Responsibility |
+//! | --- | --- |
+//! | `service`, `forward` | The routes behind `euston db`, and the choice of a node for SQL |
+//! | [`node_calls`] | The route on which nodes call the data log |
+//! | `catalog` | Authorization, admission and limits for the data log |
+//! | [`controller`], `plan` | The status and deletion of Database objects |
+//! | [`protocol`], `limits` | What these share |
+
+// The interface is for this workspace, and is not covered by the compatibility promise.
+#![doc(hidden)]
+
+mod catalog;
+pub mod controller;
+mod forward;
+mod limits;
+pub mod node_calls;
+mod plan;
+pub mod protocol;
+mod service;
+
+pub use catalog::ApiCatalog;
+pub use service::router;

@@ -1,0 +1,37 @@
+//! The size limit that ResourceQuotas set for a namespace's databases.
+
+use std::sync::Arc;
+
+use euston_api::quantity::parse_value;
+use euston_data::names::QUOTA_BYTES;
+use k8s_openapi::api::core::v1::ResourceQuota;
+
+/// The lowest limit. Scopes select pods and claims, so a quota with scopes does not apply.
+pub(crate) fn namespace_bytes_max(quotas: &[Arc<ResourceQuota>]) -> Option<u64> {
+    let specs = quotas.iter().filter_map(|quota| quota.spec.as_ref());
+    specs
+        .filter(|spec| spec.scopes.is_none() && spec.scope_selector.is_none())
+        .filter_map(|spec| parse_value(spec.hard.as_ref()?.get(QUOTA_BYTES)?))
+        .min()
+        .map(|bytes| u64::try_from(bytes).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn the_lowest_unscoped_quota_applies() {
+        let quota = |spec: Value| Arc::new(serde_json::from_value(json!({"spec": spec})).unwrap());
+        let quotas = [
+            quota(json!({"hard": {"pods": "1"}})),
+            quota(json!({"hard": {QUOTA_BYTES: "1"}, "scopes": ["BestEffort"]})),
+            quota(json!({"hard": {QUOTA_BYTES: "2Mi"}})),
+            quota(json!({"hard": {QUOTA_BYTES: "1Mi"}})),
+        ];
+        assert_eq!(namespace_bytes_max(&quotas[..2]), None);
+        assert_eq!(namespace_bytes_max(&quotas), Some(1 << 20));
+    }
+}

@@ -1,0 +1,278 @@
+//! The routes behind `euston db`. Callers are authenticated and authorized by the Kubernetes API.
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use euston_apiserver::ApiServer;
+use euston_client::Api;
+use euston_data::execute::{self, MESSAGE_BYTES_MAX};
+use euston_data::names::{DATA, DATABASES as RESOURCE, GROUP};
+use euston_data::{Error, Kind, Name};
+use euston_data_log::{Service, Summary};
+use euston_kinds::data::Database;
+use euston_machine::describe;
+use euston_management::{failure, is_allowed, stream_reply};
+use euston_tls::HttpsClient;
+use futures::{StreamExt, TryStreamExt};
+use http::StatusCode;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use http::request::Parts;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::catalog::{api_client, call};
+use crate::forward;
+use crate::protocol::{Availability, DATABASES};
+
+/// How long an export waits for its client to read on. The response then ends short of its length.
+const EXPORT_STALL_MAX: Duration = Duration::from_secs(60);
+/// Requests at a time on one server, each of which may hold two messages. Further ones are refused.
+const OPERATIONS_MAX: usize = 32;
+/// For the body of a request to execute.
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+
+static OPERATIONS: Semaphore = Semaphore::const_new(OPERATIONS_MAX);
+
+#[derive(Clone)]
+struct Routes {
+    api: Router,
+    client: kube::Client,
+    service: Service,
+    nodes: HttpsClient,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExecuteOptions {
+    #[serde(default)]
+    create: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ImportOptions {
+    size: u64,
+    #[serde(default)]
+    replace: bool,
+}
+
+/// `nodes` is the server's client of the nodes' API.
+pub fn router(api: &ApiServer, service: Service, nodes: HttpsClient) -> Router {
+    let base = format!("{DATABASES}/{{namespace}}/{{name}}");
+    Router::new()
+        .route(DATABASES, get(availability))
+        .route(&format!("{base}/execute"), post(execute))
+        .route(&format!("{base}/file"), get(export).put(import))
+        .with_state(Routes {
+            api: api.router(),
+            client: api_client(api),
+            service,
+            nodes,
+        })
+}
+
+/// Clients take 404 to mean that the server lacks the route.
+fn refused(error: Error) -> Response {
+    let status = match error {
+        Error::NotFound(_) | Error::Disabled(_) => None,
+        _ => StatusCode::from_u16(error.code()).ok(),
+    };
+    failure(
+        status.unwrap_or(StatusCode::UNPROCESSABLE_ENTITY),
+        &error.to_string(),
+    )
+}
+
+impl Routes {
+    async fn require(
+        &self,
+        caller: &Parts,
+        name: &Name,
+        verb: &str,
+        subresource: &str,
+    ) -> Result<(), Response> {
+        let attributes = json!({
+            "verb": verb, "group": GROUP, "resource": RESOURCE, "subresource": subresource,
+            "namespace": name.namespace(), "name": name.name(),
+        });
+        if is_allowed(&self.api, caller, &attributes).await? {
+            return Ok(());
+        }
+        let resource = format!("{RESOURCE}/{subresource}");
+        Err(refused(Error::Forbidden(format!(
+            "this requires the right to {verb} {} in the namespace {:?}",
+            resource.trim_end_matches('/'),
+            name.namespace()
+        ))))
+    }
+
+    /// Authorizes `verb` on the content of a SQLite database. With `may_create`, the database need not exist.
+    async fn begin(
+        &self,
+        caller: &Parts,
+        (namespace, name): (String, String),
+        verb: &str,
+        may_create: bool,
+    ) -> Result<(Name, Option<Summary>, SemaphorePermit<'static>), Response> {
+        let name = Name::new(&namespace, &name);
+        let name = name.map_err(|error| failure(StatusCode::BAD_REQUEST, &error.to_string()))?;
+        self.require(caller, &name, verb, DATA).await?;
+        let permit = OPERATIONS.try_acquire().map_err(|_| {
+            let why = "this server has too many database operations in progress";
+            failure(StatusCode::TOO_MANY_REQUESTS, why)
+        })?;
+        self.service.check_enabled().await.map_err(refused)?;
+        let api: Api<Database> = Api::namespaced(self.client.clone(), &namespace);
+        let object = call(api.get_opt(name.name())).await.map_err(refused)?;
+        let summary = self.service.get(&name).await.map_err(refused)?;
+        if object.is_none() && summary.is_none() && may_create {
+            self.require(caller, &name, "create", "").await?;
+        } else {
+            check_usable(&name, object.as_ref(), summary.as_ref()).map_err(refused)?;
+        }
+        Ok((name, summary, permit))
+    }
+}
+
+fn check_usable(
+    name: &Name,
+    object: Option<&Database>,
+    summary: Option<&Summary>,
+) -> Result<(), Error> {
+    let invalid = |why: &str| Err(Error::Invalid(why.to_owned()));
+    match summary
+        .map(|summary| summary.kind)
+        .or(object.map(Database::data_kind))
+    {
+        None => Err(Error::NotFound(
+            "it does not exist; see `euston db list`".to_owned(),
+        )),
+        Some(Kind::Blobs) => invalid("it is a blob store, not a SQLite database"),
+        _ if object.is_some_and(|object| object.metadata.deletion_timestamp.is_some()) => {
+            invalid("it is being deleted")
+        }
+        _ if summary.is_none() && object.is_some_and(|object| object.size() > 0) => {
+            invalid(&super::plan::data_lost(name))
+        }
+        Some(Kind::SQLite) => Ok(()),
+    }
+}
+
+/// For every authenticated user, because the answer decides how `euston deploy` works.
+async fn availability(
+    State(routes): State<Routes>,
+    request: Request,
+) -> Result<Response, Response> {
+    let (caller, _) = request.into_parts();
+    // The review fails for an anonymous caller, whatever it asks.
+    let anything = json!({"verb": "list", "group": GROUP, "resource": RESOURCE});
+    is_allowed(&routes.api, &caller, &anything).await?;
+    let disabled = match routes.service.check_enabled().await {
+        Ok(()) => None,
+        Err(Error::Disabled(why)) => Some(why),
+        Err(error) => {
+            return Err(failure(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                &error.to_string(),
+            ));
+        }
+    };
+    Ok(Json(Availability { disabled }).into_response())
+}
+
+async fn execute(
+    State(routes): State<Routes>,
+    Path(key): Path<(String, String)>,
+    Query(options): Query<ExecuteOptions>,
+    request: Request,
+) -> Result<Response, Response> {
+    let (caller, body) = request.into_parts();
+    let (name, _, permit) = routes.begin(&caller, key, "create", options.create).await?;
+    let read = async {
+        let body =
+            tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, MESSAGE_BYTES_MAX))
+                .await??;
+        serde_json::from_slice::<execute::Request>(&body)?;
+        anyhow::Ok(body)
+    };
+    let body = read.await.context("cannot read the statements");
+    let body =
+        body.map_err(|error| failure(StatusCode::BAD_REQUEST, &describe::sentence(&error)))?;
+    Ok(stream_reply(Box::pin(async move {
+        let _permit = permit;
+        forward::execute(
+            (&routes.service, &routes.client, &routes.nodes),
+            &name,
+            body,
+        )
+        .await
+    })))
+}
+
+async fn export(
+    State(routes): State<Routes>,
+    Path(key): Path<(String, String)>,
+    request: Request,
+) -> Result<Response, Response> {
+    let (caller, _) = request.into_parts();
+    let (name, summary, permit) = routes.begin(&caller, key, "get", false).await?;
+    let (size, chunks) = match summary {
+        Some(_) => routes.service.export(&name).await.map_err(refused)?,
+        // It was never opened. SQLite reads an empty file as an empty database.
+        None => (0, futures::stream::empty().boxed()),
+    };
+    // On a task, so that a client that stops reading holds neither the permit nor a view of the file for long.
+    let (sender, received) = tokio::sync::mpsc::channel(1);
+    tokio::spawn(async move {
+        let (_permit, mut chunks) = (permit, chunks);
+        while let Some(chunk) = chunks.next().await {
+            if let Err(error) = &chunk {
+                tracing::warn!(database = %name, %error, "an export failed");
+            }
+            if sender.send_timeout(chunk, EXPORT_STALL_MAX).await.is_err() {
+                break;
+            }
+        }
+    });
+    let chunks = tokio_stream::wrappers::ReceiverStream::new(received);
+    let headers = [
+        (CONTENT_TYPE, "application/vnd.sqlite3".to_owned()),
+        (CONTENT_LENGTH, size.to_string()),
+    ];
+    Ok((headers, Body::from_stream(chunks)).into_response())
+}
+
+async fn import(
+    State(routes): State<Routes>,
+    Path(key): Path<(String, String)>,
+    options: Result<Query<ImportOptions>, QueryRejection>,
+    request: Request,
+) -> Result<Response, Response> {
+    let (caller, body) = request.into_parts();
+    let (name, summary, permit) = routes.begin(&caller, key, "update", true).await?;
+    let Query(options) = options.map_err(IntoResponse::into_response)?;
+    let interrupted = |error| Error::Invalid(format!("the upload was interrupted: {error}"));
+    let chunks = body.into_data_stream().map_err(interrupted);
+    Ok(stream_reply(Box::pin(async move {
+        let _permit = permit;
+        let present = summary.map_or(0, |summary| summary.size);
+        ensure!(
+            present == 0 || options.replace,
+            "it holds {}; use --replace to overwrite that",
+            describe::size(present)
+        );
+        routes
+            .service
+            .import(&name, options.replace, options.size, chunks.boxed())
+            .await?;
+        tracing::info!(database = %name, bytes = options.size, "imported a database");
+        Ok(())
+    })))
+}

@@ -1,0 +1,115 @@
+//! What the event routes do on the leader.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use euston_dispatcher::Dispatcher;
+use euston_events::config::{Name, SubscriptionKey};
+use euston_events::{Event, Refusal, RefusalKind};
+use euston_management::{failure, stream_reply};
+use futures::StreamExt;
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::{HeaderValue, StatusCode};
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::protocol::{KEEP_ALIVE, TailLine};
+
+/// A tail ends after this time, so that its client is authorized again.
+const TAIL_DURATION_MAX: Duration = Duration::from_secs(3600);
+
+static TAILS: Semaphore = Semaphore::const_new(128);
+/// Lists, replays and deletions. Each may hold some tens of megabytes.
+static DEAD_LETTER_OPERATIONS: Semaphore = Semaphore::const_new(8);
+
+/// An authorized request.
+pub(crate) enum Operation {
+    Send(Name, Event),
+    Tail(Name),
+    List(SubscriptionKey, usize),
+    Replay(SubscriptionKey, Option<u64>),
+    Delete(SubscriptionKey, Option<u64>),
+}
+
+impl Operation {
+    /// Whether it may run again if its outcome is unknown. A repeated event is a duplicate, which subscribers expect after failures.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        !matches!(self, Self::Replay(..) | Self::Delete(..))
+    }
+
+    pub(crate) async fn run(&self, dispatcher: Dispatcher) -> Result<Response, Refusal> {
+        match self {
+            Self::Send(broker, event) => {
+                dispatcher.publish(broker, event.clone()).await?;
+                Ok(StatusCode::ACCEPTED.into_response())
+            }
+            Self::Tail(broker) => {
+                let permit = acquire(&TAILS)?;
+                Ok(tail(dispatcher.tail(broker).await?, permit))
+            }
+            Self::List(key, limit) => {
+                let _permit = acquire(&DEAD_LETTER_OPERATIONS)?;
+                let events = dispatcher.dead_letters(key, *limit).await?;
+                Ok(Json(Vec::from_iter(events.iter().map(Event::to_json))).into_response())
+            }
+            Self::Replay(key, limit) | Self::Delete(key, limit) => {
+                let permit = acquire(&DEAD_LETTER_OPERATIONS)?;
+                let (key, limit, is_replay) =
+                    (key.clone(), *limit, matches!(self, Self::Replay(..)));
+                Ok(stream_reply(Box::pin(async move {
+                    let _permit = permit;
+                    Ok(match is_replay {
+                        true => dispatcher.replay(&key, limit).await?,
+                        false => dispatcher.purge(&key, limit).await?,
+                    })
+                })))
+            }
+        }
+    }
+}
+
+/// The response to a request that failed.
+pub(crate) fn refused(refusal: &Refusal) -> Response {
+    let kind = refusal.kind();
+    let mut response = failure(kind.status(), &refusal.message);
+    if matches!(kind, RefusalKind::Full | RefusalKind::Unavailable) {
+        let headers = response.headers_mut();
+        headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+    }
+    response
+}
+
+fn acquire(limit: &'static Semaphore) -> Result<SemaphorePermit<'static>, Refusal> {
+    let why = "the cluster has too many such requests in progress";
+    let permit = limit.try_acquire();
+    permit.map_err(|_| RefusalKind::Full.because(why))
+}
+
+fn tail(events: Receiver<Arc<Event>>, permit: SemaphorePermit<'static>) -> Response {
+    let lines = futures::stream::unfold((events, permit), |(mut events, permit)| async move {
+        let line = match tokio::time::timeout(KEEP_ALIVE, events.recv()).await {
+            Ok(Ok(event)) => Some(TailLine::Event(event.to_json())),
+            Ok(Err(RecvError::Lagged(count))) => Some(TailLine::Skipped(count)),
+            Ok(Err(RecvError::Closed)) => return None,
+            Err(_) => None,
+        };
+        let mut text = match line {
+            Some(line) => serde_json::to_vec(&line).ok()?,
+            None => Vec::new(),
+        };
+        text.push(b'\n');
+        Some((Ok::<_, Infallible>(Bytes::from(text)), (events, permit)))
+    });
+    let lines = lines.take_until(tokio::time::sleep(TAIL_DURATION_MAX));
+    (
+        [(CONTENT_TYPE, "application/jsonl")],
+        Body::from_stream(lines),
+    )
+        .into_response()
+}

@@ -1,0 +1,224 @@
+//! Adapts the store's group of members for the join service.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use euston_join::{Alarm, AlarmList, Group, GroupError, GroupId, Member, MemberList, MemberStatus};
+use raft_store::{DiskSpace, Error, Store};
+use tokio::time::{sleep, timeout};
+
+/// How long a listing waits for the group to confirm it. After that, it shows the local state.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
+/// Between checks of whether a compaction has freed its memory.
+const SWEEP_POLL: Duration = Duration::from_millis(10);
+
+/// The group that a store is a member of, and the data log, whose members follow it.
+pub struct StoreGroup(pub Store, pub euston_data_log::Service);
+
+impl StoreGroup {
+    /// Brings the local state up to date if the group responds in time, and returns whether it did.
+    async fn confirm(&self) -> bool {
+        matches!(
+            timeout(CONFIRM_WITHIN, self.0.read_index()).await,
+            Ok(Ok(_))
+        )
+    }
+
+    /// Before a server is removed and exits, because the data log may need it for a quorum until then.
+    async fn leave_data_log(&self, server: GroupId) -> Result<(), GroupError> {
+        if !self.1.is_created() {
+            return Ok(());
+        }
+        let removed = self.1.remove_server(server.0).await;
+        removed.map_err(|error| GroupError::Unavailable(error.to_string()))
+    }
+
+    /// Compacts all history if the store exceeds its quota: deleted objects count until then.
+    async fn fit_quota(&self) -> Result<(), GroupError> {
+        let (store, quota) = (&self.0, self.0.quota_bytes());
+        if quota == 0 || store.status().db_bytes <= quota {
+            return Ok(());
+        }
+        match store.compact(store.revision()).await {
+            Ok(()) | Err(Error::Compacted { .. }) => {}
+            Err(error) => return Err(group_error(error)),
+        }
+        let size = store.status().db_bytes_in_use;
+        if size > quota {
+            return Err(GroupError::Refused(format!(
+                "the store holds {size} bytes after compaction, and its quota is {quota}: delete objects or raise --quota-backend-bytes"
+            )));
+        }
+        let swept = async {
+            while store.status().db_bytes > quota {
+                sleep(SWEEP_POLL).await;
+            }
+        };
+        let swept = timeout(store.request_timeout(), swept).await;
+        swept.map_err(|_| GroupError::Unavailable("compaction is still running; try again".into()))
+    }
+}
+
+#[async_trait]
+impl Group for StoreGroup {
+    fn cluster_id(&self) -> GroupId {
+        GroupId(self.0.status().cluster_id)
+    }
+
+    async fn members(&self) -> Result<Vec<Member>, GroupError> {
+        self.0.read_index().await.map_err(group_error)?;
+        Ok(self.0.members().into_iter().map(member).collect())
+    }
+
+    async fn overview(&self) -> Result<MemberList, GroupError> {
+        let confirmed = self.confirm().await;
+        let statuses = self.0.member_statuses();
+        let mut members: Vec<Member> = self.0.members().into_iter().map(member).collect();
+        for member in &mut members {
+            if let Some(status) = statuses.iter().find(|status| status.id == member.id.0) {
+                member.reachable = Some(status.reachable);
+                member.status = member_status(status);
+            }
+        }
+        let voters = || members.iter().filter(|member| !member.learner);
+        let reachable = voters().filter(|member| member.reachable == Some(true));
+        let leader = self.leader();
+        // Over slow links and disks, a working group may need longer to confirm.
+        let quorum = confirmed || (leader.is_some() && reachable.count() > voters().count() / 2);
+        Ok(MemberList {
+            cluster_id: self.cluster_id(),
+            leader,
+            quorum: Some(quorum),
+            members,
+        })
+    }
+
+    async fn alarms(&self) -> Result<AlarmList, GroupError> {
+        self.confirm().await;
+        let members = self.0.members();
+        let alarms = self.0.alarms().into_iter().map(|(id, alarm)| {
+            let member = members.iter().find(|member| member.id == id);
+            Alarm {
+                id: GroupId(id),
+                name: member.map(|member| member.name.clone()).unwrap_or_default(),
+                alarm: match alarm {
+                    raft_store::Alarm::NoSpace => "NOSPACE".to_owned(),
+                    raft_store::Alarm::Corrupt => "CORRUPT".to_owned(),
+                },
+            }
+        });
+        Ok(AlarmList {
+            size_bytes: self.0.status().db_bytes,
+            quota_bytes: self.0.quota_bytes(),
+            alarms: alarms.collect(),
+        })
+    }
+
+    async fn disarm(&self) -> Result<(), GroupError> {
+        self.0.read_index().await.map_err(group_error)?;
+        for (member, alarm) in self.0.alarms() {
+            self.fit_quota().await?;
+            let cleared = self.0.alarm(alarm, member, false).await;
+            cleared.map_err(group_error)?;
+        }
+        Ok(())
+    }
+
+    fn leader(&self) -> Option<GroupId> {
+        self.0.status().leader.map(GroupId)
+    }
+
+    async fn add_learner(&self, peer_url: &str) -> Result<Member, GroupError> {
+        let urls = vec![peer_url.to_owned()];
+        let added = self.0.member_add(urls, true).await;
+        added.map(member).map_err(group_error)
+    }
+
+    async fn promote(&self, id: GroupId) -> Result<(), GroupError> {
+        if !self.1.has_joined(id.0) {
+            let why = "the server is still receiving the data log: try again when it has it";
+            return Err(GroupError::Refused(why.to_owned()));
+        }
+        self.0.member_promote(id.0).await.map_err(group_error)
+    }
+
+    async fn remove(&self, id: GroupId) -> Result<(), GroupError> {
+        self.leave_data_log(id).await?;
+        self.0.member_remove(id.0).await.map_err(group_error)
+    }
+
+    async fn replace(&self, gone: GroupId, peer_url: &str) -> Result<Member, GroupError> {
+        let urls = vec![peer_url.to_owned()];
+        self.leave_data_log(gone).await?;
+        let replaced = self.0.member_replace(gone.0, urls).await;
+        replaced.map(member).map_err(group_error)
+    }
+
+    async fn move_leader(&self, to: GroupId) -> Result<(), GroupError> {
+        self.0.move_leader(to.0).await.map_err(group_error)
+    }
+}
+
+fn member(member: raft_store::Member) -> Member {
+    Member {
+        id: GroupId(member.id),
+        // Published by the member itself, once it runs.
+        started: !member.name.is_empty(),
+        name: member.name,
+        peer_urls: member.peer_urls,
+        client_urls: member.client_urls,
+        learner: member.learner,
+        reachable: None,
+        status: MemberStatus::default(),
+    }
+}
+
+fn member_status(status: &raft_store::MemberStatus) -> MemberStatus {
+    let health = match status.space {
+        _ if !status.reachable => "unreachable",
+        DiskSpace::Available => "healthy",
+        DiskSpace::Full | DiskSpace::Exhausted => "disk-full",
+    };
+    let round_trip = status.round_trip.filter(|_| status.reachable);
+    MemberStatus {
+        health: Some(health.to_owned()),
+        lag: status.lag,
+        version: status.version.clone(),
+        round_trip_micros: round_trip.and_then(|time| time.as_micros().try_into().ok()),
+    }
+}
+
+fn group_error(error: Error) -> GroupError {
+    let sentence = error.to_string();
+    match error {
+        Error::MemberNotFound { .. } => GroupError::NotFound(sentence),
+        Error::MemberExists
+        | Error::NotLearner { .. }
+        | Error::LearnerNotReady
+        | Error::UnhealthyGroup => GroupError::Refused(sentence),
+        _ if error.outcome_unknown() => GroupError::Unknown(sentence),
+        _ => GroupError::Unavailable(sentence),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_says_whether_to_try_again() {
+        let check = |error: Error, expect: fn(String) -> GroupError| {
+            let sentence = error.to_string();
+            assert_eq!(group_error(error), expect(sentence));
+        };
+        check(Error::MemberNotFound { id: 1 }, GroupError::NotFound);
+        check(Error::UnhealthyGroup, GroupError::Refused);
+        check(Error::LearnerNotReady, GroupError::Refused);
+        check(Error::Unavailable { what: "busy" }, GroupError::Unavailable);
+        let timeout = Error::Timeout {
+            what: "a change",
+            after: std::time::Duration::from_secs(1),
+        };
+        check(timeout, GroupError::Unknown);
+    }
+}

@@ -1,0 +1,15 @@
+//! A member of a cluster's control plane, with a node of its own.
+
+mod boot;
+mod code;
+mod config;
+mod duplicate;
+pub mod group;
+mod member;
+mod node;
+mod operations;
+mod readiness;
+pub mod retirement;
+
+pub use boot::{Origin, Server, start};
+pub use config::Config;
