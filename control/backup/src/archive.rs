@@ -44,6 +44,7 @@ const TRAILER: [u8; 3 * BLOCK - CHECKSUM_BYTES] = [0; 3 * BLOCK - CHECKSUM_BYTES
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct Manifest {
     pub format: u32,
     pub created: Timestamp,
@@ -59,6 +60,7 @@ pub struct Manifest {
 /// What a verified archive holds.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct Contents {
     #[serde(flatten)]
     pub manifest: Manifest,

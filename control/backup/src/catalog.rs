@@ -119,6 +119,7 @@ pub(crate) async fn delete(location: &Location, archive: &Listed) -> anyhow::Res
 
 /// What to do in a location that has the backups of several clusters.
 #[derive(Clone, Copy, PartialEq)]
+#[non_exhaustive]
 pub enum Clusters {
     Refuse,
     TakeNewest,

@@ -45,6 +45,7 @@ pub struct Restore<'a> {
     pub node_grace: Duration,
 }
 
+#[non_exhaustive]
 pub struct Restored {
     pub archive: String,
     pub contents: Contents,

@@ -11,6 +11,7 @@ const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 /// An archive with a generated name.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Listed {
     pub name: Name,
     pub bytes: u64,

@@ -23,6 +23,7 @@ pub(crate) const CHUNKS_AHEAD: usize = 4;
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How far an archive is unpacked.
+#[non_exhaustive]
 pub enum Depth {
     /// Checksums only.
     Checksums,

@@ -22,6 +22,7 @@ const TEXT_BYTES_MAX: u64 = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub enum State {
     Saved,
     /// By the claim's annotation.
@@ -34,6 +35,7 @@ pub enum State {
 
 /// A claim in a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Volume {
     pub namespace: String,
     pub claim: String,

@@ -60,6 +60,7 @@ pub(super) enum Goal {
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct Progress {
     /// Whether the goal is reached. If not, the request is to be repeated.
     pub complete: bool,

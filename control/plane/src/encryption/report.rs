@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 pub const PATH: &str = "/euston/v1/encryption";
 
 #[derive(Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Report {
     #[serde(flatten)]
     pub status: Status,
@@ -13,6 +14,7 @@ pub struct Report {
 }
 
 #[derive(Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Server {
     pub name: String,
     /// Its wrapping keys; the first is for new keyrings.
