@@ -1,6 +1,6 @@
 //! The manual agrees with the repository.
 
-mod extended;
+mod needs_setup;
 
 use euston_checks::markdown::Page;
 use euston_checks::repository::read;

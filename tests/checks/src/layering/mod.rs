@@ -203,9 +203,20 @@ fn every_dependency_is_used() {
     let mut wrong = Vec::new();
     for package in metadata().packages {
         let folder = package.manifest_path.parent().unwrap();
-        let sources: Vec<String> = sources(folder)
+        // The end-to-end tests and their harness are outside their package's folder.
+        let targets = package
+            .targets
             .iter()
-            .map(|(_, text)| without_comments(text))
+            .map(|target| target.src_path.parent().unwrap().canonicalize().unwrap());
+        let mut folders = Vec::from_iter(targets.filter(|target| !target.starts_with(folder)));
+        if !folders.is_empty() {
+            folders.push(root().join("tests/harness"));
+        }
+        folders.push(folder.to_owned());
+        let sources: Vec<String> = folders
+            .iter()
+            .flat_map(|folder| sources(folder))
+            .map(|(_, text)| without_comments(&text))
             .collect();
         for dependency in &package.dependencies {
             let name = dependency.rename.as_ref().unwrap_or(&dependency.name);
