@@ -2,7 +2,9 @@
 
 pub mod databases;
 mod identity;
+pub mod isolation;
+pub mod loopback;
 mod prerequisites;
 
 pub use identity::Identity;
-pub use prerequisites::missing;
+pub use prerequisites::{assert_default_guest, missing};

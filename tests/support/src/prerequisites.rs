@@ -28,6 +28,19 @@ pub fn missing(prerequisite: &str) {
     written.expect("the skipped test is recorded");
 }
 
+/// Checks that `tests/run.sh` builds this guest without `--all`. CI builds every guest, and would not notice otherwise.
+///
+/// # Panics
+/// If it is not in `tests/default-guests.txt`. Extensions of `file` are ignored.
+#[track_caller]
+pub fn assert_default_guest(file: &str) {
+    let list = concat!(env!("CARGO_MANIFEST_DIR"), "/../default-guests.txt");
+    let list = std::fs::read_to_string(list).expect("the list of guests is readable");
+    let name = file.split_once('.').map_or(file, |(name, _)| name);
+    let is_listed = list.lines().any(|line| line == name);
+    assert!(is_listed, "add {name} to tests/default-guests.txt");
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
