@@ -16,7 +16,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::cluster::Cluster;
-use crate::network::{create, gateway};
+use crate::network::create;
+use crate::web::gateway;
 
 const HOST: &str = "shop.example";
 

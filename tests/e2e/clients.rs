@@ -7,7 +7,9 @@ use std::process::{Command, Stdio};
 use crate::cluster::{Cluster, finish};
 
 pub(crate) fn here(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../tests")
+        .join(path)
 }
 
 /// The path of a fetched tool; reports it as missing otherwise.

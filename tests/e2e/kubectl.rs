@@ -35,7 +35,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::time::Instant;
 
-use euston_tests::wait::PATIENCE;
+use euston_tests::wait::{PATIENCE, pause_after};
 
 use crate::cluster::{Cluster, finish};
 use steps::STEPS;
@@ -151,13 +151,14 @@ impl Kubectl {
         may_come: bool,
     ) -> String {
         let version = &self.version;
-        let end = Instant::now() + PATIENCE;
+        let start = Instant::now();
         let (success, text) = loop {
             let (success, text) = self.run(cluster, namespace, line, input);
             let is_as_expected = success == succeeds && text.contains(prints);
-            if is_as_expected || !may_come || Instant::now() > end {
+            if is_as_expected || !may_come || start.elapsed() > PATIENCE {
                 break (success, text);
             }
+            std::thread::sleep(pause_after(start.elapsed()));
         };
         assert_eq!(success, succeeds, "{version}: kubectl {line}\n{text}");
         assert!(

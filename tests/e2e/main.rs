@@ -1,4 +1,4 @@
-//! End-to-end tests: the real binary, real guests, clients that others wrote.
+//! End-to-end tests: the real binary, real guests, clients that others wrote. `tests/run.sh --all` runs them.
 
 #![allow(clippy::unwrap_used)] // here a failed unwrap is a failed test
 
@@ -7,19 +7,20 @@ mod browser;
 mod canary;
 mod clients;
 mod cloud;
-mod cluster;
 mod dashboard;
 mod docs;
 mod events;
 mod guests;
+#[path = "../harness/mod.rs"]
+mod harness;
 mod hollow;
 mod images;
 mod kubectl;
 mod layouts;
-mod life;
 mod monitoring;
 mod network;
 mod outbound;
+mod packaging;
 mod pods;
 mod reasons;
 mod security;
@@ -28,5 +29,6 @@ mod spin;
 mod standby;
 mod telemetry;
 mod templates;
-mod web;
 mod wire;
+
+use harness::{cluster, web};

@@ -12,7 +12,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper_util::client::legacy::Client as HttpClient;
 use hyper_util::rt::TokioExecutor;
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{Node, Pod, Secret, Service};
+use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use kube::{Client, Resource};
@@ -23,6 +23,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::cluster::Cluster;
+use crate::web::gateway;
 
 /// The name that clients ask for.
 const SHOP: &str = "shop.example";
@@ -38,24 +39,6 @@ where
     let api: Api<K> = Api::namespaced(client.clone(), "default");
     let object = serde_json::from_value(object).unwrap();
     api.create(&PostParams::default(), &object).await.unwrap();
-}
-
-/// Where the gateway of a node listens: without TLS, and with it.
-pub async fn gateway(client: &Client, node: &str) -> (SocketAddr, SocketAddr) {
-    let api: Api<Node> = Api::all(client.clone());
-    let node = api.get(node).await.unwrap();
-    let addresses = node.status.unwrap().addresses.unwrap();
-    let address = addresses
-        .iter()
-        .find(|one| one.type_ == "InternalIP")
-        .unwrap();
-    let ports = &node.metadata.annotations.unwrap()["euston.dev/gateway"];
-    let port = |name: &str| {
-        let mut pairs = ports.split(',').filter_map(|pair| pair.split_once('='));
-        let (_, port) = pairs.find(|(one, _)| *one == name).unwrap();
-        format!("{}:{port}", address.address).parse().unwrap()
-    };
-    (port("http"), port("https"))
 }
 
 /// Sends a request, and returns the status and body.

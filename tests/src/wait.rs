@@ -15,7 +15,6 @@ where
     F: Future<Output = Result<T, String>>,
 {
     let start = Instant::now();
-    let mut pause = Duration::from_millis(2);
     loop {
         match look().await {
             Ok(found) => return found,
@@ -24,8 +23,12 @@ where
             }
             Err(_) => {}
         }
-        // Polling an API whose watch is itself under test; backs off to 100 ms.
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(Duration::from_millis(100));
+        // Polling an API whose watch is itself under test.
+        tokio::time::sleep(pause_after(start.elapsed())).await;
     }
+}
+
+/// The pause before the next attempt. It grows with the wait, because an attempt may start a process such as kubectl.
+pub fn pause_after(waited: Duration) -> Duration {
+    (waited / 4).clamp(Duration::from_millis(2), Duration::from_millis(250))
 }

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use crate::cluster::{binary, finish, free_port};
 
 fn run(script: &str) {
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests");
     let default = || tests.join("../target/tools/browser");
     let tools = std::env::var_os("EUSTON_BROWSER_TOOLS").map_or_else(default, PathBuf::from);
     if !tools.join("chromium").exists() {

@@ -1,7 +1,7 @@
 //! Runs the commands of docs/guides/quick-start.md against the real binary, with Cargo and curl.
 //!
 //! Every command of an `sh` block must succeed. A `text` block after it is the expected output of its last command,
-//! which is repeated until it matches. The test re-executes itself in a network namespace, so the documented ports
+//! which is repeated until it matches. The test needs its network namespace, so that the documented ports
 //! conflict with nothing.
 
 use std::fs::{self, File};
@@ -15,47 +15,6 @@ use super::markdown::Page;
 use super::read;
 use crate::cluster::{binary, finish};
 use crate::templates::{offline, share_rust_cache};
-
-const NAME: &str = "docs::quick_start::the_quick_start_works_as_written";
-/// Set in the second execution.
-const IN_NAMESPACE: &str = "EUSTON_OWN_NETWORK";
-
-#[test]
-fn the_quick_start_works_as_written() {
-    if std::env::var_os(IN_NAMESPACE).is_some() {
-        let runtime = tokio::runtime::Runtime::new().unwrap();
-        return runtime.block_on(follow_the_page());
-    }
-    if !succeeds(Command::new("curl").arg("--version")) {
-        return test_support::missing("curl");
-    }
-    // The second form needs no root where user namespaces are enabled.
-    let forms = [&["--net"][..], &["--net", "--map-root-user"]];
-    let in_namespace = |flags: &[&str]| {
-        let mut command = Command::new("unshare");
-        command
-            .args(flags)
-            .args(["sh", "-c", r#"ip link set lo up && exec "$@""#, "sh"]);
-        command
-    };
-    let usable = |flags: &&[&str]| succeeds(in_namespace(flags).arg("true"));
-    let Some(flags) = forms.into_iter().find(usable) else {
-        return test_support::missing("a network namespace (util-linux and iproute2)");
-    };
-    let output = in_namespace(flags)
-        .arg(std::env::current_exe().unwrap())
-        .args(["--exact", NAME, "--nocapture"])
-        .env(IN_NAMESPACE, "1")
-        .output()
-        .unwrap();
-    let transcript = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    println!("{transcript}");
-    assert!(output.status.success() && transcript.contains("1 passed"));
-}
-
-fn succeeds(command: &mut Command) -> bool {
-    command.output().is_ok_and(|output| output.status.success())
-}
 
 /// A command of the page.
 struct Step {
@@ -195,7 +154,14 @@ async fn expect(command: &str, expected: &str, output: impl Fn() -> Result<Strin
     print!("{text}");
 }
 
-async fn follow_the_page() {
+#[tokio::test(flavor = "multi_thread")]
+async fn the_quick_start_works_as_written() {
+    if !test_support::isolation::has_own_network() {
+        return test_support::missing("a network namespace");
+    }
+    if Command::new("curl").arg("--version").output().is_err() {
+        return test_support::missing("curl");
+    }
     let mut terminal = Terminal::new();
     let mut cluster = None;
     let steps = steps(Page::parse(&read("docs/guides/quick-start.md")));

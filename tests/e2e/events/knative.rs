@@ -9,8 +9,8 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::support::{Producer, Received, Sink, broker_url, euston, event, until_object};
 use crate::cluster::guest;
+use crate::harness::events::{Producer, Received, Sink, broker_url, euston, event, until_object};
 use crate::kubectl::session::Session;
 
 const ROUTING: &str = r#"

@@ -5,8 +5,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams, LogParams};
 use serde_json::{Value, json};
 
-use super::support::{apply, delete, get, namespace, path, relay_objects, until_object};
 use crate::cluster::Cluster;
+use crate::harness::events::{apply, delete, get, namespace, path, relay_objects, until_object};
 use crate::web::get_once;
 
 pub const SUBSCRIPTIONS: &str = "euston.dev/subscriptions";

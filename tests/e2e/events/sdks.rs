@@ -5,9 +5,9 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::support::*;
 use crate::clients::{fetched, here, run};
 use crate::cluster::Cluster;
+use crate::harness::events::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_sdk_sends_in_both_modes_and_decodes_what_both_have_sent() {

@@ -8,8 +8,8 @@ use euston_tests::wait::until;
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::support::*;
 use crate::cluster::Cluster;
+use crate::harness::events::*;
 use crate::telemetry::collector::Collector;
 
 /// Two nodes, and the namespaces `shop` and `other`, each with the Broker `default`.

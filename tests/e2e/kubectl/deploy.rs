@@ -6,8 +6,6 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use serde_json::Value;
-
 use super::Watching;
 use super::session::{Session, spin_project};
 use crate::cluster::{binary, finish, guest};
@@ -46,36 +44,6 @@ pub(super) fn serves(url: &str, text: &str) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let body = runtime.block_on(web::get_once(url)).unwrap();
     assert!(body.contains(text), "{url}: {body}");
-}
-
-#[test]
-fn a_component_is_deployed_updated_and_scaled_to_zero() {
-    let Some(session) = Session::start(&["--nodes", "2"]) else {
-        return;
-    };
-    let (dir, hello) = (&session.cluster.dir, &guest("hello.wasm"));
-    let url = deploy(
-        dir,
-        hello,
-        "--replicas 2 --node-port 30061 -e A=1 -e NAME=$(A)$$",
-    );
-    serves(&url, "Hello, $(A)$$!");
-    let result: Value = serde_json::from_str(&deploy(dir, hello, "-o json")).unwrap();
-    serves(&url, "Hello, world!");
-    assert!(result["url"] == url && result["replicas"] == 2, "{result}");
-    session.prints("get deployment hello -o wide", "hello@sha256:");
-
-    fails(
-        dir,
-        &guest("crasher.wasm"),
-        "--name hello --port 80 -- exit 3",
-        "exit code 3",
-    );
-    serves(&url, "Hello, world!");
-
-    deploy(dir, hello, "--scale-to-zero 2s -e NAME=again");
-    session.prints("get deployment hello", "0/0");
-    serves(&url, "Hello, again!");
 }
 
 #[test]

@@ -51,7 +51,7 @@ async fn logs(site: &Site, number: usize, holds: impl Fn(&str, &Value) -> bool) 
 
 #[tokio::test]
 async fn gauges_move_with_the_leader_and_the_log_names_members() {
-    let Some(mut site) = Site::start(222, 3, "no-agent: true\nlog-format: json").await else {
+    let Some(mut site) = Site::start(3, "no-agent: true\nlog-format: json").await else {
         return;
     };
     site.shows(1, "get serviceaccount default", |_| true).await;

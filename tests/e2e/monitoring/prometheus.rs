@@ -104,7 +104,7 @@ async fn prometheus_scrapes_every_metric_of_the_rules_with_the_shipped_role() {
     let [Some(prometheus), Some(promtool)] = programs else {
         return;
     };
-    let Some(site) = Site::start(223, 2, CONFIG).await else {
+    let Some(site) = Site::start(2, CONFIG).await else {
         return;
     };
     let listen = &format!("{}:9090", site.address(1));

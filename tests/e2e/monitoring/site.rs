@@ -69,12 +69,12 @@ pub(super) struct Site {
 
 impl Site {
     /// Starts the servers with this `--config` file, in which `DATA` stands for the data directory.
-    pub(super) async fn start(network: u8, count: usize, config: &str) -> Option<Self> {
+    pub(super) async fn start(count: usize, config: &str) -> Option<Self> {
         let mut site = Self {
             kubectl: tool("kubectl-1.37/kubectl", "fetch-kubectl.sh")?,
             servers: Vec::new(),
             dir: tempfile::tempdir().unwrap(),
-            network,
+            network: test_support::loopback::free_subnet(),
         };
         for number in 1..=count {
             let (name, data) = (format!("s{number}"), site.data(number));

@@ -22,7 +22,7 @@ fn autoscaler(name: &str, metric: &Value) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn traffic_is_summed_over_nodes_and_scales_deployments() {
-    let Some(site) = Site::start(221, 2, "").await else {
+    let Some(site) = Site::start(2, "").await else {
         return;
     };
     site.deploy(&["web", "idle", "other"]).await;

@@ -11,7 +11,10 @@ use serde_json::json;
 use super::users::{Kubectl, kubeconfig, run, status, tool};
 use crate::cluster::{Cluster, free_port};
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/oidc-provider.mjs");
+const SCRIPT: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../tests/clients/oidc-provider.mjs"
+);
 const ALGORITHMS: &str = "RS256,RS384,RS512,PS256,PS384,PS512,ES256,ES384";
 
 struct Provider {

@@ -1,6 +1,7 @@
 //! Every route of a server, its node and its registry refuses an anonymous user, an account without rights, and another node.
 //!
-//! The API's routes come from its OpenAPI document. The others are listed here, and compared with the number of routes in the source.
+//! The API's routes come from its OpenAPI document. The others are listed here, and compared with the server's route table and
+//! the number of routes in the agent's source.
 
 use std::collections::BTreeSet;
 use std::process::{Child, Command, Stdio};
@@ -14,6 +15,7 @@ use serde_json::{Value, json};
 
 use crate::cloud::{Kubectl, repository};
 use crate::cluster::{binary, free_port};
+use crate::harness::{route_table, site};
 
 /// The server's node. Objects of several kinds have this name, so that a request for one is not refused merely as not found.
 const VICTIM: &str = "victim";
@@ -29,7 +31,7 @@ enum Open {
 }
 use Open::{Account, Administrator, Anonymous, Node};
 
-/// One row for each `.route(` of the servers' routers: methods, path, and access.
+/// The server's routes: methods, path, and access.
 const SERVER: &[(&str, &str, Open)] = &[
     ("GET", "/euston/v1/acme", Account),
     ("GET", "/euston/v1/alarms", Administrator),
@@ -54,6 +56,7 @@ const SERVER: &[(&str, &str, Open)] = &[
     ("GET", "/euston/v1/ca/history", Anonymous),
     ("GET", "/euston/v1/certificates", Administrator),
     ("POST", "/euston/v1/certificates/ca/finish", Administrator),
+    ("POST", "/euston/v1/certificates/ca/start", Administrator),
     ("GET", "/euston/v1/certificates/local", Administrator),
     (
         "POST",
@@ -424,7 +427,7 @@ async fn documented(base: &str, admin: &Caller) -> Vec<Probe> {
     probes
 }
 
-fn routes_in_source() -> usize {
+fn agent_routes_in_source() -> usize {
     fn count(path: &std::path::Path) -> usize {
         if path.is_dir() {
             return std::fs::read_dir(path)
@@ -440,25 +443,14 @@ fn routes_in_source() -> usize {
             0
         }
     }
-    let crates = [
-        "cli",
-        "control/lib/heartbeat",
-        "control/lib/images",
-        "control/lib/join",
-        "node/agent",
-        "node/code",
-    ];
-    crates
-        .iter()
-        .map(|dir| count(&repository().join(dir).join("src")))
-        .sum()
+    count(&repository().join("node/agent/src"))
 }
 
 #[tokio::test]
 async fn every_route_refuses_callers_without_the_right() {
     assert_eq!(
-        routes_in_source(),
-        SERVER.len() + NODE.len(),
+        agent_routes_in_source(),
+        NODE.len(),
         "a new route needs a row in this test"
     );
     let dir = tempfile::tempdir().unwrap();
@@ -488,6 +480,14 @@ async fn every_route_refuses_callers_without_the_right() {
         .until("-n kube-node-lease get lease victim", |_| true)
         .await;
     kubectl.apply(&format!("---{OBJECTS}"));
+
+    for route in route_table::read(&site::client(&kubectl.0).await).await {
+        let is_listed = SERVER
+            .iter()
+            .chain(MORE)
+            .any(|(methods, path, _)| methods.split(' ').any(|method| route.serves(method, path)));
+        assert!(is_listed, "{route:?} needs a row in this test");
+    }
 
     let authority = Authority::load_or_create(&dir.path().join("pki")).unwrap();
     let identity = |user: &str, group: &str| {

@@ -93,7 +93,7 @@ const ROUNDS: usize = 3;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_and_machines_work_through_a_round_robin_balancer() {
-    let site = Site::new(215);
+    let site = Site::new();
     let balancer = Balancer::start(&site, BALANCER, &[1, 2, 3]);
     let san = site.address(BALANCER);
     let flags = ["--no-agent", "--tls-san", &san];

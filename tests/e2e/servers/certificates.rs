@@ -93,7 +93,7 @@ impl<'a> FakeClock<'a> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_recovers_when_the_clock_jumps_past_every_expiry() {
-    let site = Site::new(90);
+    let site = Site::new();
     let Some(clock) = FakeClock::new(&site) else {
         return test_support::missing("Debian's package libfaketime");
     };
@@ -139,7 +139,7 @@ async fn probe(kubeconfig: &Path, pod: &str, round: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_and_the_ca_are_rotated_without_a_failed_request() {
     const PORT: u16 = 31_791;
-    let site = Site::new(91);
+    let site = Site::new();
     let s1 = site.server(1, None, &["--no-agent"]);
     let mut s2 = site.server(2, Some(1), &["--no-agent"]);
     site.voters("s1", 2).await;
@@ -286,7 +286,7 @@ async fn a_dev_cluster_rotates_its_ca() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_ca_stops_a_member_and_is_replaced_only_by_a_sole_server() {
-    let site = Site::new(92);
+    let site = Site::new();
     let mut servers = [
         site.server(1, None, &["--no-agent"]),
         site.server(2, Some(1), &["--no-agent"]),

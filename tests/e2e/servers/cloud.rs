@@ -35,7 +35,7 @@ impl Drop for Instances {
 
 #[tokio::test]
 async fn a_leader_that_is_killed_during_creation_leaves_no_duplicate() {
-    let site = Site::new(140);
+    let site = Site::new();
     let instances = Instances(site.data("cloud"));
     let config = site.data("cloud.yaml");
     std::fs::write(

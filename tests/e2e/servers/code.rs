@@ -52,7 +52,7 @@ fn stored(site: &Site, server: &str) -> Vec<PathBuf> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_get_code_from_the_servers_and_compile_when_those_cannot() {
-    let site = Site::new(63);
+    let site = Site::new();
     let first = site.server(1, None, &[]);
     let _second = site.server(2, Some(1), &[]);
     let _agent = site.agent(1);

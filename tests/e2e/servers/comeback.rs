@@ -63,7 +63,7 @@ async fn counted(pods: &Api<Pod>, previous: bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pods_come_back_with_their_agent_and_go_on_without_their_server() {
-    let site = Site::new(79);
+    let site = Site::new();
     let mut server = site.server(1, None, &["--no-agent"]);
     let mut agent = site.agent(1);
     let client = server.client().await;

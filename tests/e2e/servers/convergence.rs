@@ -137,7 +137,7 @@ impl Balancer {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_agent_follows_restores_behind_its_load_balancer() {
-    let site = Site::new(232);
+    let site = Site::new();
     let first = site.server(1, None, &["--no-agent"]);
     let balancer = Balancer::start(&site).await;
     let command = || site.agent_command("w1", 101, &balancer.url);
@@ -193,7 +193,7 @@ async fn an_agent_follows_restores_behind_its_load_balancer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_agent_lists_again_when_the_server_is_behind_it() {
-    let site = Site::new(239);
+    let site = Site::new();
     let server = site.server(1, None, &["--no-agent"]);
     let _agent = site.agent(1);
     site.deploy("w1").await;

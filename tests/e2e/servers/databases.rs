@@ -12,7 +12,6 @@ use tokio::time::{sleep, timeout};
 
 use super::failure::signal;
 use super::*;
-use crate::cloud::repository;
 use crate::web;
 
 /// A request to a paused node is abandoned after this time.
@@ -69,21 +68,6 @@ impl Clients {
 }
 
 impl Site {
-    pub(super) fn deploy_bank(&self) {
-        let (example, project) = (
-            repository().join("wasm-examples/spin-bank"),
-            self.data("bank"),
-        );
-        fs::create_dir(&project).unwrap();
-        let manifest = fs::read_to_string(example.join("spin.toml")).unwrap();
-        fs::write(project.join("spin.toml"), manifest.replace("../dist/", "")).unwrap();
-        fs::copy(guest("spin-bank.wasm"), project.join("spin-bank.wasm")).unwrap();
-        let schema = format!("@{}", example.join("schema.sql").display());
-        let deploy = ["deploy", project.to_str().unwrap(), "--sqlite", &schema];
-        let flags = ["--name", "bank", "--replicas", "2", "--node-port", "30080"];
-        self.ask("s1", &[&deploy[..], &flags].concat());
-    }
-
     /// Runs a pod that reads the blob of the previous one, and stores it again.
     pub(super) async fn pass_on_blob(&self, server: &str, node: &str, pod: &str) {
         let kubectl = self.kubectl(server);
@@ -137,7 +121,7 @@ impl Site {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_transfer_is_lost_and_no_read_is_stale() {
-    let site = Site::new(246);
+    let site = Site::new();
     let s1 = site.server(1, None, &["--no-agent"]);
     let others = [2, 3].map(|number| site.server(number, Some(1), &["--no-agent"]));
     site.voters("s1", 3).await;

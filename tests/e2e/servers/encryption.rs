@@ -110,7 +110,7 @@ fn save(site: &Site, name: &str) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn enabling_removes_the_plaintext_of_format_1_from_every_member() {
-    let site = Site::new(131);
+    let site = Site::new();
     compat::unpack(&site);
     fs::rename(site.data("data"), site.data("s1")).unwrap();
     let mut s1 = compat::serves_everything(&site).await;
@@ -163,7 +163,7 @@ async fn enabling_removes_the_plaintext_of_format_1_from_every_member() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_present_ca_restores_snapshots_from_before_and_after_its_rotation() {
-    let site = Site::new(132);
+    let site = Site::new();
     let server = site.server(1, None, &["--no-agent"]);
     create_recipe(&server).await;
     let copy_ca = |from: &str, to: &str| {
@@ -209,7 +209,7 @@ async fn the_present_ca_restores_snapshots_from_before_and_after_its_rotation() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_provider_key_replaces_the_cas_once_every_server_has_it() {
-    let site = Site::new(133);
+    let site = Site::new();
     let files = ["one.yaml", "two.yaml"].map(|name| site.data(name));
     let write = |file: &Path, provider: &str, names: &[&str]| {
         let key = |name: &&str| json!({"name": name, "secret": STANDARD.encode(name.repeat(16))});
@@ -290,7 +290,7 @@ async fn a_provider_key_replaces_the_cas_once_every_server_has_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_files_of_a_new_server_and_agent_are_private() {
-    let site = Site::new(134);
+    let site = Site::new();
     let server = site.server(1, None, &["--no-agent"]);
     let _agent = site.agent(1);
     let client = server.client().await;

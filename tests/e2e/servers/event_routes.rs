@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{Site, leader};
 use crate::cluster::binary;
-use crate::events::support::{apply_ready, broker, event_command as expect};
+use crate::harness::events::{apply_ready, broker, event_command as expect};
 
 /// A running `euston event tail`.
 struct Tail {
@@ -60,7 +60,7 @@ impl Drop for Tail {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_forwards_and_a_tail_continues_after_a_leader_change() {
-    let site = Site::new(183);
+    let site = Site::new();
     let first = site.server(1, None, &["--no-agent"]);
     let _second = site.server(2, Some(1), &["--no-agent"]);
     let members = site.voters("s1", 2).await;

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use super::failure::signal;
 use super::{Site, leader};
 use crate::cluster::guest;
-use crate::events::support::{
+use crate::harness::events::{
     Producer, Sink, apply, apply_ready, broker, broker_url, event, path, trigger, until_object,
 };
 
@@ -73,7 +73,7 @@ async fn all_arrive(accepted: &BTreeSet<String>, sink: &Sink) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_accepted_event_is_lost_and_a_backup_has_the_backlog() {
-    let site = Site::new(248);
+    let site = Site::new();
     let start = |number: u8| site.server(number, (number > 1).then_some(1), &["--no-agent"]);
     let mut servers = [1, 2, 3].map(start);
     let leading = |list| usize::from(leader(&list).as_bytes()[1] - b'1');

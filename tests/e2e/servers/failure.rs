@@ -112,7 +112,7 @@ pub(super) fn signal(machine: &Machine, signal: Signal) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pods_of_lost_nodes_run_elsewhere_and_none_runs_twice() {
-    let site = Site::new(77);
+    let site = Site::new();
     // A single server: each leader change restarts the wait for a hung node, and a busy machine has
     // many.
     let server = site.server(1, None, &["--no-agent"]);

@@ -29,7 +29,7 @@ async fn idle_connections_leave_descriptors_for_the_store_and_the_api() {
     let mut own = getrlimit(Resource::Nofile);
     own.current = own.maximum;
     setrlimit(Resource::Nofile, own).unwrap();
-    let site = Site::new(70);
+    let site = Site::new();
     let mut limited = Command::new("sh");
     limited
         .args(["-c", r#"ulimit -n 1024 && exec "$0" "$@""#])
@@ -64,7 +64,7 @@ async fn idle_connections_leave_descriptors_for_the_store_and_the_api() {
 
 #[test]
 fn a_data_directory_has_one_user_at_a_time() {
-    let site = Site::new(71);
+    let site = Site::new();
     let _server = site.server(1, None, &["--no-agent"]);
     let mut agent = site.agent(1);
     let mut second = site.command("agent", "w1", 102);

@@ -93,7 +93,7 @@ pub(super) async fn fill(maps: &Api<ConfigMap>) -> (usize, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_change_their_address_and_report_health_without_quorum() {
-    let site = Site::new(50);
+    let site = Site::new();
     drop(site.server(1, None, &[]));
     let s1 = moved(&site, "s1", 11);
     let client = s1.client().await;
@@ -156,7 +156,7 @@ async fn servers_change_their_address_and_report_health_without_quorum() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_quota_alarm_is_listed_and_cleared() {
-    let site = Site::new(51);
+    let site = Site::new();
     let start = |quota| site.server(1, None, &["--no-agent", "--quota-backend-bytes", quota]);
     let server = start("3000000");
     let maps: Api<ConfigMap> = Api::default_namespaced(server.client().await);
@@ -214,7 +214,7 @@ impl Drop for SmallDisk {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_store_disk_makes_the_server_read_only_and_keeps_its_pods() {
-    let site = Site::new(52);
+    let site = Site::new();
     let Some(disk) = SmallDisk::mount(site.data("s1").join("store")) else {
         return;
     };

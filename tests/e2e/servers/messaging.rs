@@ -9,7 +9,7 @@ use crate::events::messaging::{SUBSCRIPTIONS, Sender, deployment, start};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_pod_subscribes_again_with_a_new_leader() {
-    let site = Site::new(152);
+    let site = Site::new();
     let mut server = site.server(1, None, &[]);
     let _agent = site.agent(1);
     let client = &server.client().await;

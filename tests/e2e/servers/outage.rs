@@ -96,7 +96,7 @@ async fn responds(url: &str, text: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applications_serve_without_quorum_and_come_back_from_the_checkpoint() {
-    let site = Site::new(62);
+    let site = Site::new();
     let mut first = site.server(1, None, &[]);
     let mut second = site.server(2, Some(1), &["--no-agent"]);
     let mut agent = site.agent(1);
@@ -155,7 +155,7 @@ async fn applications_serve_without_quorum_and_come_back_from_the_checkpoint() {
     // Through the server's node, so that most requests cross to the agent.
     let [web, closed, fenced, pinned, idle] =
         [0, 1, 2, 3, 4].map(|index| format!("http://{}:{}/", site.address(1), 30_620 + index));
-    let gateway = format!("http://{}/", crate::network::gateway(client, "w1").await.0);
+    let gateway = format!("http://{}/", crate::web::gateway(client, "w1").await.0);
     let all_serve = async || {
         responds(&web, "cardamom").await;
         responds(&format!("{web}file?path=/config/menu"), "ginger").await;

@@ -1,6 +1,6 @@
 //! Nodes that cannot reach each other for a while, and a slow network.
 //!
-//! The test runs itself again in its own network namespace. There, a routing rule drops traffic to
+//! In the test's network namespace, a routing rule drops traffic to
 //! one node's agent. Its heartbeats still arrive, so the cluster considers it healthy, and only the
 //! tunnels to it are dead.
 
@@ -18,38 +18,10 @@ use super::Site;
 use crate::cluster::guest;
 use crate::web;
 
-const NAME: &str = "servers::partition::what_was_cut_off_is_reached_again_as_if_nothing_had_been";
-/// Set in the second run.
-const IN_NAMESPACE: &str = "EUSTON_OWN_NETWORK";
 /// Longer than a node waits for a silent peer.
 const CUT: Duration = Duration::from_secs(20);
 /// The bytes sent over the slow network: many times what is in flight at once.
 const LONG: usize = 3_000_000;
-
-#[test]
-fn what_was_cut_off_is_reached_again_as_if_nothing_had_been() {
-    if std::env::var_os(IN_NAMESPACE).is_some() {
-        let runtime = tokio::runtime::Runtime::new().unwrap();
-        return runtime.block_on(in_namespace());
-    }
-    let possible = Command::new("unshare")
-        .args(["--net", "ip", "link", "set", "lo", "up"])
-        .output();
-    if !possible.as_ref().is_ok_and(|out| out.status.success()) {
-        test_support::missing(&format!(
-            "a network namespace (root, util-linux and iproute2): {possible:?}"
-        ));
-        return;
-    }
-    let status = Command::new("unshare")
-        .arg("--net")
-        .arg(std::env::current_exe().unwrap())
-        .args(["--exact", NAME, "--nocapture"])
-        .env(IN_NAMESPACE, "1")
-        .status()
-        .unwrap();
-    assert!(status.success(), "{status}; what happened is above");
-}
 
 fn change(program: &str, arguments: &str) -> Result<(), String> {
     let out = Command::new(program)
@@ -99,12 +71,15 @@ async fn count(at: &str, bytes: usize) -> Result<(), String> {
     }
 }
 
-async fn in_namespace() {
-    ip("link set lo up");
+#[tokio::test(flavor = "multi_thread")]
+async fn what_was_cut_off_is_reached_again_as_if_nothing_had_been() {
+    if !test_support::isolation::can_configure_network() {
+        return test_support::missing("root and a network namespace");
+    }
     // Move the rule for local delivery, which is first by default, behind the rules added later.
     ip("rule add pref 100 lookup local");
     ip("rule del pref 0");
-    let site = Site::new(78);
+    let site = Site::new();
     let mut server = site.server(1, None, &["--no-agent"]);
     let _agents = [site.agent(1), site.agent(2)];
     let client = server.client().await;

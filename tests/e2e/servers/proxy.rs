@@ -1,4 +1,4 @@
-//! `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, for the CLI and for guests. The test runs itself again in a network
+//! `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, for the CLI and for guests. The test needs its network
 //! namespace, where only the proxy knows the names under `.test`.
 
 use std::process::Command;
@@ -10,9 +10,6 @@ use tokio::net::{TcpListener, TcpStream};
 use super::{Machine, Site};
 use crate::cluster::binary;
 use crate::web;
-
-const NAME: &str = "servers::proxy::the_cli_and_guests_use_the_proxy_of_the_environment";
-const IN_NAMESPACE: &str = "EUSTON_OWN_NETWORK";
 
 /// Starts a proxy that tunnels to `upstream` and responds to other requests with 204. Returns its URL, and the
 /// request lines that had the right credentials.
@@ -49,39 +46,12 @@ async fn proxy(upstream: String) -> (String, Arc<Mutex<Vec<String>>>) {
     (url, requests)
 }
 
-#[test]
-fn the_cli_and_guests_use_the_proxy_of_the_environment() {
-    if std::env::var_os(IN_NAMESPACE).is_some() {
-        return tokio::runtime::Runtime::new()
-            .unwrap()
-            .block_on(in_namespace());
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cli_and_guests_use_the_proxy_of_the_environment() {
+    if !test_support::isolation::has_own_network() {
+        return test_support::missing("a network namespace");
     }
-    let isolated = |script: &str| {
-        let mut command = Command::new("unshare");
-        command.args([
-            "--net",
-            "sh",
-            "-c",
-            &format!("ip link set lo up && {script}"),
-        ]);
-        command
-    };
-    if !isolated("true")
-        .status()
-        .is_ok_and(|status| status.success())
-    {
-        return test_support::missing("a network namespace (root, util-linux and iproute2)");
-    }
-    let mut again = isolated(r#"exec "$0" "$@""#);
-    again.arg(std::env::current_exe().unwrap());
-    again
-        .args(["--exact", NAME, "--nocapture"])
-        .env(IN_NAMESPACE, "1");
-    assert!(again.status().unwrap().success());
-}
-
-async fn in_namespace() {
-    let site = Site::new(73);
+    let site = Site::new();
     let (proxy, requests) = proxy(format!("{}:6443", site.address(1))).await;
     let taken = || std::mem::take(&mut *requests.lock().unwrap());
     let environment = [

@@ -13,7 +13,7 @@ use crate::cluster::binary;
 
 #[tokio::test]
 async fn a_server_follows_its_configuration_file_and_notifies_systemd() {
-    let site = Site::new(72);
+    let site = Site::new();
     let (config, socket) = (site.data("config.yaml"), site.data("notify"));
     let text = format!(
         "name: ignored\naddress: {}\ndata-dir: {}\ningress-http: off\n\

@@ -1,80 +1,14 @@
 //! Requests from outside go on while everything behind them changes: a new version rolls out, Ingresses come and go, the
 //! leader of the servers dies, and then a node.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
-
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::api::{Patch, PatchParams};
-use tokio::task::JoinSet;
 
 use super::*;
+use crate::harness::traffic::Traffic;
 use crate::web;
 
-/// Clients per entry point; each sends requests sequentially.
-const CLIENTS: usize = 4;
 const NODE_PORT: u16 = 30_478;
-
-/// Clients that ask until they are told to stop.
-pub(super) struct Traffic {
-    answered: Arc<AtomicU64>,
-    failures: Arc<Mutex<Vec<String>>>,
-    stop: Arc<AtomicBool>,
-    tasks: JoinSet<()>,
-}
-
-impl Traffic {
-    pub(super) fn begin(urls: &[String]) -> Self {
-        let mut traffic = Self {
-            answered: Arc::default(),
-            failures: Arc::default(),
-            stop: Arc::default(),
-            tasks: JoinSet::new(),
-        };
-        for client in 0..CLIENTS * urls.len() {
-            let url = urls[client / CLIENTS].clone();
-            let (answered, stop) = (traffic.answered.clone(), traffic.stop.clone());
-            let failures = traffic.failures.clone();
-            traffic.tasks.spawn(async move {
-                let http = web::client();
-                while !stop.load(Ordering::Relaxed) {
-                    match web::get(&http, &url).await {
-                        Ok(_) => {
-                            answered.fetch_add(1, Ordering::Relaxed);
-                        }
-                        Err(why) => failures.lock().unwrap().push(format!("{url}: {why}")),
-                    }
-                }
-            });
-        }
-        traffic
-    }
-
-    /// Waits for a hundred more responses, so that the latest change was exercised. No request may
-    /// have failed.
-    pub(super) async fn went_on(&self, during: &str) {
-        let before = self.answered.load(Ordering::Relaxed);
-        until("requests are answered", || async {
-            let now = self.answered.load(Ordering::Relaxed);
-            if now >= before + 100 || !self.failures.lock().unwrap().is_empty() {
-                Ok(())
-            } else {
-                Err(format!("{} since then", now - before))
-            }
-        })
-        .await;
-        let failures = self.failures.lock().unwrap();
-        let answered = self.answered.load(Ordering::Relaxed);
-        eprintln!("{during}: {answered} answered so far");
-        assert!(failures.is_empty(), "{during}: {failures:#?}");
-    }
-
-    pub(super) async fn end(mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        while self.tasks.join_next().await.is_some() {}
-        assert_eq!(*self.failures.lock().unwrap(), [""; 0]);
-    }
-}
 
 async fn rolled_out(client: &kube::Client, version: usize) {
     let deployments: Api<Deployment> = Api::namespaced(client.clone(), "default");
@@ -102,7 +36,7 @@ async fn rolled_out(client: &kube::Client, version: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_go_on_whatever_changes() {
-    let site = Site::new(80);
+    let site = Site::new();
     let mut servers = vec![site.server(1, None, &["--no-agent"])];
     servers.push(site.server(2, Some(1), &["--no-agent"]));
     servers.push(site.server(3, Some(2), &["--no-agent"]));
@@ -128,7 +62,7 @@ async fn requests_go_on_whatever_changes() {
     };
     let all = ingress("all", Value::Null);
     ingresses.create(&create, &all).await.unwrap();
-    let gateway = crate::network::gateway(&client, "w1").await.0;
+    let gateway = crate::web::gateway(&client, "w1").await.0;
     let urls = [
         format!("http://{}:{NODE_PORT}/", site.address(101)),
         format!("http://{gateway}/"),

@@ -51,7 +51,7 @@ impl Site {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_claim_is_exported_imported_moved_and_restored_alone() {
-    let site = Site::new(200);
+    let site = Site::new();
     let _server = site.server(1, None, &["--no-agent"]);
     let mut first = site.agent(1);
     site.deploy_with(toolbox(json!({}))).await;
@@ -109,7 +109,7 @@ async fn a_claim_is_exported_imported_moved_and_restored_alone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_team_reaches_only_its_own_claims() {
-    let site = Site::new(201);
+    let site = Site::new();
     let _server = site.server(1, None, &[]);
     site.deploy("s1").await;
     site.run("create namespace shop");
@@ -169,7 +169,7 @@ async fn a_team_reaches_only_its_own_claims() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copied_data_directory_uses_its_own_volumes() {
-    let site = Site::new(202);
+    let site = Site::new();
     let mut server = site.server(1, None, &[]);
     site.deploy("s1").await;
     let (_, directory) = site.directory("data-app-0");
@@ -195,7 +195,7 @@ async fn a_copied_data_directory_uses_its_own_volumes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_database_under_load_is_exported_with_every_acknowledged_row() {
-    let site = Site::new(203);
+    let site = Site::new();
     let _server = site.server(1, None, &[]);
     let spec =
         json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}});

@@ -18,7 +18,7 @@ use crate::cluster::{Cluster, binary, finish, guest};
 use crate::web;
 
 const SHOP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../wasm-examples/spin-shop");
-const PROBE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/spin/probe.toml");
+const PROBE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/spin/probe.toml");
 const CORE: &str = "/api/v1/namespaces/default";
 
 /// Runs `euston deploy` and returns the URL without its final slash.

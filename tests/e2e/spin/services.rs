@@ -6,7 +6,10 @@ use axum::{Json, Router};
 
 use super::*;
 
-const APP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/spin/services.toml");
+const APP: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../tests/e2e/spin/services.toml"
+);
 
 /// Responds to an authorized request that has the fields of `expected`.
 fn endpoint(token: &'static str, expected: Value, response: Value) -> axum::routing::MethodRouter {

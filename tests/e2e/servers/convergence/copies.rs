@@ -29,7 +29,7 @@ async fn is_at(site: &Site, number: u8) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_agent_at_a_time_runs_with_a_node_identity() {
-    let site = Site::new(236);
+    let site = Site::new();
     let _server = site.server(1, None, &["--no-agent"]);
     let original = Logged::start(&site, &mut w1(&site, "w1", 101));
     site.ask(
@@ -69,7 +69,7 @@ async fn one_agent_at_a_time_runs_with_a_node_identity() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_servers_copy_starts_only_after_the_original_has_stopped() {
-    let site = Site::new(241);
+    let site = Site::new();
     drop(site.server(1, None, &["--no-agent"]));
     copy(&site.data("s1"), &site.data("copy"));
     let original = site.server(1, None, &["--no-agent"]);

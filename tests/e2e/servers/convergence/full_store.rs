@@ -22,7 +22,7 @@ spec:
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deletions_continue_while_the_store_exceeds_its_quota() {
-    let site = Site::new(237);
+    let site = Site::new();
     let quota = ["--quota-backend-bytes", "3000000"];
     let _servers = [
         site.server(1, None, &quota),

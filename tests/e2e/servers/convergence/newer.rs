@@ -20,7 +20,7 @@ fn agent_with_new_token(site: &Site, number: u8) -> Machine {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_joined_after_the_backup_get_credentials_and_addresses() {
-    let site = Site::new(233);
+    let site = Site::new();
     let server = site.server(1, None, &["--no-agent"]);
     site.ask(
         "s1",
@@ -81,7 +81,7 @@ async fn nodes_that_joined_after_the_backup_get_credentials_and_addresses() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn agents_return_to_the_backups_ca_when_restarted_with_a_token() {
-    let site = Site::new(234);
+    let site = Site::new();
     let server = site.server(1, None, &["--no-agent"]);
     let w1 = Logged::start(&site, &mut site.agent_command("w1", 101, &site.url(1)));
     site.deploy("w1").await;
@@ -103,7 +103,7 @@ async fn agents_return_to_the_backups_ca_when_restarted_with_a_token() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_with_the_newer_ca_keeps_agents_and_kubeconfigs() {
-    let site = Site::new(235);
+    let site = Site::new();
     let server = site.server(1, None, &["--no-agent"]);
     let _agent = site.agent(1);
     site.deploy("w1").await;

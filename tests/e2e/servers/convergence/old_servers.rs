@@ -13,7 +13,7 @@ fn start_again(site: &Site, number: u8) -> Logged {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_force_new_agents_follow_and_old_servers_exit() {
-    let site = Site::new(230);
+    let site = Site::new();
     let s1 = site.server(1, None, &["--no-agent"]);
     let others = [
         site.server(2, Some(1), &[]),
@@ -70,7 +70,7 @@ async fn after_force_new_agents_follow_and_old_servers_exit() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_stops_the_old_servers_only_once_it_has_retired_them() {
-    let site = Site::new(231);
+    let site = Site::new();
     let s1 = site.server(1, None, &["--no-agent"]);
     let joined = [2, 3].map(|number| site.server(number, Some(1), &["--no-agent"]));
     site.voters("s1", 3).await;
@@ -112,7 +112,7 @@ async fn a_restore_stops_the_old_servers_only_once_it_has_retired_them() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replaced_server_keeps_the_volumes_of_its_node() {
-    let site = Site::new(240);
+    let site = Site::new();
     let _others = [
         site.server(1, None, &["--no-agent"]),
         site.server(3, Some(1), &["--no-agent"]),

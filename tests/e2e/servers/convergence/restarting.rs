@@ -5,7 +5,7 @@ use crate::cluster::finish;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotations_wait_for_a_restarting_server_and_name_a_stopped_one() {
-    let site = Site::new(238);
+    let site = Site::new();
     let mut s1 = site.server(1, None, &["--no-agent"]);
     let _s2 = site.server(2, Some(1), &["--no-agent"]);
     let mut s3 = site.server(3, Some(1), &[]);

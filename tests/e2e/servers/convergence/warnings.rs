@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kubeconfig_and_kv_say_what_they_do_not_use() {
-    let site = Site::new(242);
+    let site = Site::new();
     let _server = site.server(1, None, &["--no-agent"]);
     let mut command = Command::new(binary());
     command
@@ -30,7 +30,7 @@ async fn kubeconfig_and_kv_say_what_they_do_not_use() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_eighth_server_joins_with_a_warning() {
-    let site = Site::new(243);
+    let site = Site::new();
     let _first = site.server(1, None, &["--no-agent"]);
     let mut servers = Vec::new();
     for number in 2..=8 {

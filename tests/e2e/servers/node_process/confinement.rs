@@ -16,7 +16,7 @@ fn files_below(dir: &Path) -> Vec<PathBuf> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_servers_node_reads_no_secret_of_its_server() {
     const TOKEN: &str = "a-join-token";
-    let host = Installation::new(162);
+    let host = Installation::new();
     let site = &host.site;
     fs::write(site.data("public"), "readable").unwrap();
     let settings = json!({"allow-host-path": true, "backup-to": "backups"});

@@ -31,14 +31,14 @@ async fn receive(mut stream: TcpStream) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_wait_while_a_killed_node_starts_again() {
     const CLIENTS: usize = 4;
-    let host = Installation::new(160);
+    let host = Installation::new();
     let (mut server, mut agent) = (host.server(&json!({})), host.agent());
     let kubectl = host.site.kubectl("s1");
     for (machine, number, node, port) in [(&server, 1, "s1", 30_001), (&agent, 101, "w1", 30_002)] {
         host.run((node, "hello"), port, on(node), slow_probe())
             .await;
         let address = host.url(number, port).await.replace("http://", "");
-        let before = host.readiness(node);
+        let before = host.readiness(node).await;
         let [served, lost] = [(); 2].map(|()| Arc::new(AtomicUsize::new(0)));
         let mut load = JoinSet::new();
         for _ in 0..CLIENTS {
@@ -89,7 +89,7 @@ async fn connections_wait_while_a_killed_node_starts_again() {
             .await;
         let restarts = format!("get pods -l app={node} -o jsonpath={{..restartCount}}");
         kubectl.until(&restarts, |count| count != "0").await;
-        assert_eq!(host.readiness(node), before);
+        assert_eq!(host.readiness(node).await, before);
     }
 
     for machine in [&mut agent, &mut server] {
@@ -104,7 +104,7 @@ async fn connections_wait_while_a_killed_node_starts_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_workload_that_runs_in_repeated_crashes_is_held_back_on_its_node() {
-    let host = Installation::new(161);
+    let host = Installation::new();
     let server = host.server(&json!({}));
     host.run(("idle", "hello"), 30_001, json!({}), json!({}))
         .await;

@@ -13,7 +13,7 @@ fn committed(checkpoint: &str) -> Option<&str> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_stay_denied_after_a_restart_without_a_server() {
-    let site = Site::new(67);
+    let site = Site::new();
     let mut server = site.server(1, None, &["--no-agent"]);
     let mut agent = site.agent(1);
     let client = &server.client().await;

@@ -6,8 +6,8 @@ use k8s_openapi::api::batch::v1::Job;
 use rustix::process::Signal;
 
 use super::super::failure::{elsewhere, place, signal};
-use super::super::traffic::Traffic;
 use super::*;
+use crate::harness::traffic::Traffic;
 
 const PORT: u16 = 30_600;
 /// Longer than it takes to find a node lost and to replace its pods.
@@ -53,7 +53,7 @@ async fn stop(machine: &mut Machine) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_keeps_every_pod_and_fails_no_request() {
-    let site = Site::new(60);
+    let site = Site::new();
     // The test is about stops: a busy machine must not make a node look lost.
     let flags = ["--node-loss-timeout", "2s"];
     let mut machines = vec![site.server(1, None, &flags)];
@@ -113,7 +113,7 @@ async fn a_rolling_restart_keeps_every_pod_and_fails_no_request() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_crash_replaces_replicas_and_keeps_bare_pods_and_jobs() {
-    let site = Site::new(61);
+    let site = Site::new();
     let server = site.server(1, None, &["--no-agent"]);
     let mut agent = site.agent(1);
     let client = &server.client().await;

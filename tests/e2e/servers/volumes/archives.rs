@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_takes_no_archive_from_the_future_or_of_another_cluster() {
-    let site = Site::new(207);
+    let site = Site::new();
     let mut server = site.server(1, None, &["--no-agent"]);
     let good = site.back_up();
     let archive = good["archive"].as_str().unwrap();
@@ -55,7 +55,7 @@ async fn a_restore_takes_no_archive_from_the_future_or_of_another_cluster() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_without_quorum_fails_with_the_cause_and_is_not_retried() {
-    let site = Site::new(208);
+    let site = Site::new();
     let _first = site.server(1, None, &["--no-agent"]);
     let mut second = site.server(2, Some(1), &["--no-agent"]);
     site.voters("s1", 2).await;

@@ -20,7 +20,7 @@ fn cloud_flags(site: &Site) -> (Instances, [String; 3]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_elsewhere_keeps_the_machine_with_a_volume() {
-    let site = Site::new(209);
+    let site = Site::new();
     let (instances, flags) = cloud_flags(&site);
     let flags = flags.each_ref().map(String::as_str);
     let mut server = site.server(1, None, &flags);
@@ -60,7 +60,7 @@ async fn a_restore_elsewhere_keeps_the_machine_with_a_volume() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_machine_that_is_newer_than_the_backup_is_adopted_with_its_volume() {
-    let site = Site::new(210);
+    let site = Site::new();
     let (instances, flags) = cloud_flags(&site);
     let flags = flags.each_ref().map(String::as_str);
     let mut server = site.server(1, None, &flags);

@@ -6,7 +6,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn volumes_return_to_nodes_that_can_run_their_pods_when_every_machine_is_gone() {
-    let site = Site::new(204);
+    let site = Site::new();
     let mut old = [
         site.server(1, None, &["--no-agent"]),
         site.agent(1),
@@ -107,7 +107,7 @@ async fn volumes_return_to_nodes_that_can_run_their_pods_when_every_machine_is_g
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn surviving_volumes_keep_their_newer_data_and_lost_ones_get_the_backups() {
-    let site = Site::new(205);
+    let site = Site::new();
     let mut server = site.server(1, None, &[]);
     let _agent = site.agent(1);
     site.deploy("s1").await;
@@ -155,7 +155,7 @@ fn peak_memory(machine: &Machine) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_volume_is_streamed() {
-    let site = Site::new(206);
+    let site = Site::new();
     let machines = [site.server(1, None, &["--no-agent"]), site.agent(1)];
     site.deploy_with(toolbox(json!({}))).await;
     let second = site.agent(2);
@@ -186,7 +186,7 @@ async fn a_large_volume_is_streamed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_is_replaced_without_its_disk_gets_its_volume_from_a_backup() {
-    let site = Site::new(213);
+    let site = Site::new();
     let _first = site.server(1, None, &["--no-agent"]);
     let _second = site.server(2, Some(1), &["--no-agent"]);
     let mut third = site.server(3, Some(1), &[]);

@@ -1,5 +1,6 @@
-//! Requests from outside to node ports.
+//! Requests from outside to node ports and gateways.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,7 +8,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{Node, Service};
 use kube::api::{Api, PostParams};
 use serde_json::json;
 
@@ -56,4 +57,22 @@ pub async fn node_port(client: &kube::Client, name: &str, port: u16) {
         .create(&PostParams::default(), &service)
         .await
         .unwrap();
+}
+
+/// Where the gateway of a node listens: without TLS, and with it.
+pub async fn gateway(client: &kube::Client, node: &str) -> (SocketAddr, SocketAddr) {
+    let api: Api<Node> = Api::all(client.clone());
+    let node = api.get(node).await.unwrap();
+    let addresses = node.status.unwrap().addresses.unwrap();
+    let address = addresses
+        .iter()
+        .find(|one| one.type_ == "InternalIP")
+        .unwrap();
+    let ports = &node.metadata.annotations.unwrap()["euston.dev/gateway"];
+    let port = |name: &str| {
+        let mut pairs = ports.split(',').filter_map(|pair| pair.split_once('='));
+        let (_, port) = pairs.find(|(one, _)| *one == name).unwrap();
+        format!("{}:{port}", address.address).parse().unwrap()
+    };
+    (port("http"), port("https"))
 }

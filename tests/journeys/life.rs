@@ -14,12 +14,14 @@ use kube::api::{
     Api, ListParams, LogParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams,
 };
 use serde_json::json;
+use test_support::loopback::free_node_port;
 
-use crate::cluster::Cluster;
-use crate::web::{self, get};
+use crate::harness::cluster::Cluster;
+use crate::harness::web::{self, get};
 
-/// Deploys the shop: a front end behind a node port that calls three back ends.
-async fn open_shop(client: &kube::Client, node_port: u16) {
+/// Deploys the shop: a front end behind a node port that calls three back ends. Returns the port.
+async fn open_shop(client: &kube::Client) -> u16 {
+    let node_port = free_node_port();
     let deployments: Api<Deployment> = Api::namespaced(client.clone(), "default");
     let services: Api<Service> = Api::namespaced(client.clone(), "default");
     for (name, replicas) in [("backend", 3), ("frontend", 1)] {
@@ -70,6 +72,7 @@ async fn open_shop(client: &kube::Client, node_port: u16) {
     for name in ["backend", "frontend"] {
         rolled_out(&deployments, name).await;
     }
+    node_port
 }
 
 async fn rolled_out(deployments: &Api<Deployment>, name: &str) {
@@ -95,20 +98,20 @@ async fn a_rolling_update_under_load_loses_no_request() {
     let cluster = Cluster::start(&["--nodes", "2"]);
     cluster.push_guests(&["backend", "frontend"]);
     let client = cluster.client().await;
-    open_shop(&client, 31_101).await;
-    let url = "http://127.0.0.1:31101/";
-    until("the shop answers", || get_owned(url)).await;
+    let port = open_shop(&client).await;
+    let url = format!("http://127.0.0.1:{port}/");
+    until("the shop answers", || web::get_once(&url)).await;
 
     let stop = Arc::new(AtomicBool::new(false));
     let served = Arc::new(AtomicUsize::new(0));
     let customers: Vec<_> = (0..8)
         .map(|_| {
-            let (stop, served) = (stop.clone(), served.clone());
+            let (stop, served, url) = (stop.clone(), served.clone(), url.clone());
             tokio::spawn(async move {
                 let http = web::client();
                 let mut lost = Vec::new();
                 while !stop.load(Ordering::Relaxed) {
-                    match get(&http, url).await {
+                    match get(&http, &url).await {
                         Ok(_) => drop(served.fetch_add(1, Ordering::Relaxed)),
                         Err(error) => lost.push(error),
                     }
@@ -148,16 +151,12 @@ async fn a_rolling_update_under_load_loses_no_request() {
     );
 }
 
-async fn get_owned(url: &'static str) -> Result<String, String> {
-    get(&web::client(), url).await
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_kill_9_every_object_and_every_pod_comes_back() {
     let cluster = Cluster::start(&[]);
     cluster.push_guests(&["backend", "frontend"]);
     let client = cluster.client().await;
-    open_shop(&client, 31_102).await;
+    let port = open_shop(&client).await;
     let before = uids(&client).await;
     assert_eq!(before.len(), 4);
 
@@ -182,7 +181,8 @@ async fn after_kill_9_every_object_and_every_pod_comes_back() {
         panic!("{first:?}")
     };
     assert_eq!((gone.code, &*gone.reason), (410, "Expired"), "{gone:?}");
-    until("the shop answers", || get_owned("http://127.0.0.1:31102/")).await;
+    let url = format!("http://127.0.0.1:{port}/");
+    until("the shop answers", || web::get_once(&url)).await;
     let (well, _) = cluster.interrupt();
     assert!(well, "Ctrl-C ends it with success");
 }
@@ -232,7 +232,7 @@ async fn pods_of_several_nodes_are_one_cluster() {
             .len(),
         3
     );
-    open_shop(&client, 31_103).await;
+    let port = open_shop(&client).await;
     let pods: Api<Pod> = Api::namespaced(client.clone(), "default");
     let backends = pods
         .list(&ListParams::default().labels("app=backend"))
@@ -248,7 +248,7 @@ async fn pods_of_several_nodes_are_one_cluster() {
     let http = web::client();
     let mut answered = BTreeSet::new();
     for round in 0..60 {
-        let url = format!("http://127.0.0.{}:31103/", round % 3 + 1);
+        let url = format!("http://127.0.0.{}:{port}/", round % 3 + 1);
         let page = until("the shop answers", || get(&http, &url)).await;
         let page: serde_json::Value = serde_json::from_str(&page).unwrap();
         answered.insert(page["backend"].as_str().unwrap_or_default().to_owned());

@@ -3,21 +3,14 @@
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use euston_tests::wait::PATIENCE;
+pub use test_support::loopback::free_port;
 
-/// Where cargo put the binary: beside this test's own folder.
+/// The program under test, which Cargo builds before the tests.
 pub fn binary() -> PathBuf {
-    let exe = std::env::current_exe().unwrap();
-    let path = exe.parent().and_then(Path::parent).unwrap().join("euston");
-    assert!(
-        path.exists(),
-        "{} is not built: cargo build --workspace --bin euston",
-        path.display()
-    );
-    path
+    env!("CARGO_BIN_EXE_euston").into()
 }
 
 /// Waits for a command, allowing for its own timeouts. A command that hangs is killed and fails the
@@ -37,6 +30,9 @@ pub fn finish(child: Child, what: &str) -> Output {
 
 /// A guest that `wasm-examples/build.sh` made.
 pub fn guest(name: &str) -> String {
+    if env!("CARGO_CRATE_NAME") == "journeys" {
+        test_support::assert_default_guest(name);
+    }
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../wasm-examples/dist")
         .join(name);
@@ -46,22 +42,6 @@ pub fn guest(name: &str) -> String {
         path.display()
     );
     path.to_string_lossy().into_owned()
-}
-
-/// A port of 127.0.0.1 that nothing else gets: other tests take the next number, and ephemeral
-/// ports are higher.
-pub fn free_port() -> u16 {
-    static ASKED: AtomicU32 = AtomicU32::new(0);
-    // Concurrent runs of these tests start at different ports.
-    let first = std::process::id().wrapping_mul(100);
-    loop {
-        let number = first.wrapping_add(ASKED.fetch_add(1, Ordering::Relaxed));
-        // Pods of these tests have host ports below, and node ports are above.
-        let port = 22_000 + (number % 8_000) as u16;
-        if std::net::TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
 }
 
 /// A running `euston dev`.

@@ -1,28 +1,22 @@
 //! `euston dev` as its users see it: the real binary, from start through kill -9 to a clean stop.
 
-// clippy.toml exempts test functions; these are their helpers.
-#![allow(clippy::unwrap_used)]
-
 use std::fs::Permissions;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
-use std::sync::atomic::{AtomicU16, Ordering};
-use std::time::Duration;
 
+use euston_tests::wait::PATIENCE;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::config::{Config, KubeConfigOptions, Kubeconfig};
 use kube::runtime::wait::await_condition;
 use kube::{Api, Client};
 use serde_json::{Value, json};
+use test_support::loopback::{free_node_port, free_port};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
-
-/// Much longer than anything here takes, on a machine that is busy with other tests.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The smallest component.
 const COMPONENT: &[u8] = b"\0asm\x0d\0\x01\0";
@@ -37,17 +31,6 @@ fn euston(home: &Path) -> Command {
         .stderr(Stdio::piped())
         .kill_on_drop(true);
     command
-}
-
-/// A port that no other test here is given, and that no connection takes: systems take theirs from higher ones.
-fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(19_000);
-    loop {
-        let port = NEXT.fetch_add(1, Ordering::Relaxed);
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
-    }
 }
 
 struct Dev {
@@ -432,4 +415,32 @@ async fn image_inspect_gets_credentials_from_dockers_helper() {
         assert!(error.contains(expect.unwrap_or("app:v1")), "{error}");
     }
     server.abort();
+}
+
+#[tokio::test]
+async fn a_node_port_that_is_in_use_gets_no_url() {
+    let home = tempfile::tempdir().unwrap();
+    let [free, taken, of_ingresses] = [(); 3].map(|()| free_node_port());
+    let _other_program = TcpListener::bind(("127.0.0.1", taken)).unwrap();
+    let ports = [free, taken, of_ingresses]
+        .map(|port| json!({"name": format!("p{port}"), "port": port, "nodePort": port}));
+    let service = json!({
+        "apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": {"type": "NodePort", "ports": ports},
+    });
+    let manifest = home.path().join("service.json");
+    std::fs::write(&manifest, service.to_string()).unwrap();
+    let ingress = format!("--ingress-http={of_ingresses}");
+    let dev = Dev::start(home.path(), &["-f", manifest.to_str().unwrap(), &ingress]).await;
+
+    let urls = &dev.summary["services"][0]["urls"];
+    assert_eq!(*urls, json!([format!("http://127.0.0.1:{free}")]));
+    std::net::TcpStream::connect(("127.0.0.1", free)).unwrap();
+    let problems = dev.summary["problems"].to_string();
+    for expected in [
+        format!("default/web is not served on port {taken}: Address already in use"),
+        format!("port {of_ingresses}: it is the port for Ingresses"),
+    ] {
+        assert!(problems.contains(&expected), "{problems}");
+    }
+    dev.interrupt().await;
 }

@@ -1,7 +1,5 @@
 //! The tarball and the Debian package, built from the test binary and used outside the checkout.
 
-#![allow(clippy::unwrap_used)] // here a failed unwrap is a failed test
-
 use std::path::Path;
 use std::process::{Command, Output};
 

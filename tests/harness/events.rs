@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 
 use axum::response::{IntoResponse, Response};
@@ -14,7 +13,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use serde_json::{Value, json};
 
-use crate::cluster::{binary, finish};
+use super::cluster::{binary, finish};
 
 /// The REST path of an object.
 pub fn path(object: &Value) -> String {
@@ -23,6 +22,7 @@ pub fn path(object: &Value) -> String {
     let kind = object["kind"].as_str().unwrap().to_lowercase();
     let plural = match kind.strip_suffix("cy") {
         Some(stem) => format!("{stem}cies"),
+        None if kind.ends_with("ss") => format!("{kind}es"),
         None => format!("{kind}s"),
     };
     let metadata = &object["metadata"];
@@ -171,14 +171,12 @@ impl Producer {
         relay(client, namespace, "producer", None).await;
         let [_, mut service] = relay_objects(namespace, "producer", None);
         service["spec"]["type"] = json!("NodePort");
-        // Concurrent clusters share 127.0.0.1, and would choose the same port.
-        static NEXT_PORT: AtomicU16 = AtomicU16::new(32_100);
-        let port = NEXT_PORT.fetch_add(1, Ordering::Relaxed);
+        let port = test_support::loopback::free_node_port();
         service["spec"]["ports"][0]["nodePort"] = json!(port);
         apply(client, service).await;
         let url = format!("http://{node_ip}:{port}");
         let health = format!("{url}/healthz");
-        until("the producer responds", || crate::web::get_once(&health)).await;
+        until("the producer responds", || super::web::get_once(&health)).await;
         Self {
             url,
             namespace: namespace.to_owned(),

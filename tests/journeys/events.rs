@@ -8,8 +8,8 @@ use euston_tests::wait::until;
 use http::StatusCode;
 use serde_json::Value;
 
-use super::support::{Sink, apply_ready, broker, event_command as expect, trigger};
-use crate::cluster::Cluster;
+use crate::harness::cluster::Cluster;
+use crate::harness::events::{Sink, apply_ready, broker, event_command as expect, trigger};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_are_sent_and_dead_letters_are_listed_replayed_and_deleted() {

@@ -1,0 +1,18 @@
+//! The main uses of Euston, end to end. `tests/run.sh` runs them.
+//!
+//! A journey needs no outside tool, no root and no network namespace. It takes ports of 127.0.0.1 from `test_support::loopback`.
+
+#![allow(clippy::unwrap_used)] // here a failed unwrap is a failed test
+
+mod audit;
+mod backup;
+mod database;
+mod deploy;
+mod dev;
+mod events;
+#[path = "../harness/mod.rs"]
+mod harness;
+mod life;
+mod reload;
+mod servers;
+mod shop;
