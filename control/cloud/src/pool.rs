@@ -1,6 +1,7 @@
 //! The NodePool kind. Its schema and validation are in `nodepool.json`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use euston_api::labels;
 use euston_api::time::whole_seconds;
@@ -20,8 +21,8 @@ pub(crate) const FINALIZER: &str = "cloud.euston.dev/machines";
 pub(crate) const POOL_LABEL: &str = "cloud.euston.dev/pool";
 pub(crate) const INSTANCE_TYPE_LABEL: &str = "node.kubernetes.io/instance-type";
 
-const BACKOFF_FIRST: SignedDuration = SignedDuration::from_secs(10);
-const BACKOFF_MAX: SignedDuration = SignedDuration::from_mins(10);
+const BACKOFF_FIRST: Duration = Duration::from_secs(10);
+const BACKOFF_MAX: Duration = Duration::from_mins(10);
 const BACKOFF_MESSAGE_CHARS_MAX: usize = 512;
 
 /// A group of equal machines.
@@ -201,7 +202,7 @@ impl NodePool {
             .backoff
             .as_ref()
             .map_or(0, |backoff| backoff.failures.min(16));
-        let delay = (BACKOFF_FIRST * (1 << before)).min(BACKOFF_MAX);
+        let delay = euston_retry::exponential(BACKOFF_FIRST, BACKOFF_MAX, before);
         self.status.backoff = Some(Backoff {
             failures: before + 1,
             until: now.saturating_add(delay).unwrap_or(now),

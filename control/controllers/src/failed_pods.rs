@@ -30,8 +30,7 @@ impl FailureRecord {
     fn delay(&self) -> Duration {
         match self.count {
             0 | 1 => Duration::ZERO,
-            // The clamp keeps the shift defined; the longest delay is reached long before.
-            n => FIRST.saturating_mul(1 << (n - 2).min(20)).min(MOST),
+            n => euston_retry::exponential(FIRST, MOST, n - 2),
         }
     }
 }

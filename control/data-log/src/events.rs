@@ -159,7 +159,7 @@ impl EventLog {
                 }
                 Ok(Err(error)) => store_error(error),
                 Err(_) => {
-                    limit = (limit * 2).min(ATTEMPT_TIMEOUT_MAX);
+                    limit = euston_retry::exponential(limit, ATTEMPT_TIMEOUT_MAX, 1);
                     Error::Unknown(log::NO_QUORUM.into())
                 }
             };

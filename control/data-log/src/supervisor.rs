@@ -104,7 +104,7 @@ impl Supervisor {
 
     /// Runs until `stop` is cancelled, and then stops the member.
     pub async fn run(self, stop: CancellationToken) {
-        let mut pause = INTERVAL;
+        let mut backoff = euston_retry::Backoff::exact(INTERVAL, RETRY_MAX);
         while !stop.is_cancelled() {
             let error = match Box::pin(self.run_once(&stop)).await {
                 Ok(()) => continue,
@@ -115,10 +115,10 @@ impl Supervisor {
                 stop.run_until_cancelled(sleep(INTERVAL)).await;
                 continue;
             }
+            let pause = backoff.next_delay();
             tracing::error!(%error, "this server's member of the data log failed; retrying in {pause:?}");
             self.member.send_replace(Err(error.to_string())).ok();
             stop.run_until_cancelled(sleep(pause)).await;
-            pause = (pause * 2).min(RETRY_MAX);
         }
     }
 

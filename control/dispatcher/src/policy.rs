@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use euston_events::config::DeliveryPolicy;
+use euston_retry::exponential;
 
 /// Events of a subscription that are in flight or wait for a retry. Later ones wait for these.
 pub(crate) const TAKEN_MAX: usize = 1000;
@@ -37,12 +38,10 @@ pub(crate) fn verdict(status: u32) -> Verdict {
 
 /// The delay after `attempts` failed ones; `None` if no retry is left.
 pub(crate) fn backoff(policy: &DeliveryPolicy, attempts: u32) -> Option<u64> {
-    let factor = match policy.is_exponential {
-        true => 2u32.saturating_pow(attempts.saturating_sub(1)),
-        false => 1,
-    };
-    let delay = policy.backoff_delay.saturating_mul(factor);
-    let delay = delay.min(BACKOFF_MAX.max(policy.backoff_delay));
+    let mut delay = policy.backoff_delay;
+    if policy.is_exponential {
+        delay = exponential(delay, BACKOFF_MAX.max(delay), attempts.saturating_sub(1));
+    }
     (attempts <= policy.retries).then_some(millis(delay))
 }
 

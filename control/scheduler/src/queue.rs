@@ -295,8 +295,7 @@ impl Queue {
 }
 
 fn backoff(attempts: u32) -> Duration {
-    let doublings = attempts.saturating_sub(1).min(8);
-    (BACKOFF_FIRST * 2_u32.pow(doublings)).min(BACKOFF_MOST)
+    euston_retry::exponential(BACKOFF_FIRST, BACKOFF_MOST, attempts.saturating_sub(1))
 }
 
 #[cfg(test)]

@@ -100,7 +100,7 @@ impl StatusWriter {
 
 impl Inner {
     async fn send(self: Arc<Self>, id: PodId) {
-        let mut retry = RETRY_FIRST;
+        let mut backoff = euston_retry::Backoff::exact(RETRY_FIRST, RETRY_MOST);
         loop {
             let restarted = {
                 let mut entries = self.entries.lock();
@@ -135,7 +135,7 @@ impl Inner {
             drop((permit, turn));
             let error = match sent {
                 Ok(Ok(())) => {
-                    retry = RETRY_FIRST;
+                    backoff.reset();
                     continue;
                 }
                 // The pod is gone, or another one has its name.
@@ -146,8 +146,7 @@ impl Inner {
                 Err(_) => format!("no response within {PATCH_TIMEOUT:?}"),
             };
             tracing::warn!(pod = %id.name, namespace = %id.namespace, %error, "cannot write a pod's status; retrying");
-            euston_client::pause(retry).await;
-            retry = (retry * 2).min(RETRY_MOST);
+            euston_client::pause(backoff.next_delay()).await;
             if let Some(entry) = self.entries.lock().get_mut(&id.uid) {
                 entry.next.get_or_insert(status);
                 entry.gone.extend(gone);

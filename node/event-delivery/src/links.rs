@@ -136,7 +136,7 @@ impl Links {
         .into();
         let mut last = None;
         let attempts = async {
-            let mut pause = PAUSE_MIN;
+            let mut backoff = euston_retry::Backoff::exact(PAUSE_MIN, PAUSE_MAX);
             loop {
                 // Only the dispatcher that started a delivery knows it.
                 let link = origin.as_ref().map(|origin| origin.link.clone());
@@ -154,8 +154,7 @@ impl Links {
                     }
                     result => return result,
                 }
-                sleep(pause).await;
-                pause = PAUSE_MAX.min(pause * 2);
+                sleep(backoff.next_delay()).await;
             }
         };
         let result = timeout(PUBLISH_TIMEOUT, attempts).await;

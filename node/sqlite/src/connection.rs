@@ -72,7 +72,7 @@ impl Connection {
                 return self.end_lost_transaction(&work, state);
             }
             if attempt > 1 {
-                sleep(PAUSE * (1 << (attempt - 2))).await;
+                sleep(euston_retry::exponential(PAUSE, Duration::MAX, attempt - 2)).await;
             }
             match self.attempt(&work, state, session).await {
                 Ok(response) => {

@@ -4,12 +4,12 @@ use crate::config::Config;
 use euston_data::log::{Call, Reply};
 use euston_data::{DataLog, Error, Name};
 use euston_databases::sqlite::replica::Cause;
+use euston_retry::Backoff;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The pause after a failed attempt doubles from the first to the second.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
+const BACKOFF: Backoff = Backoff::exact(Duration::from_millis(10), Duration::from_millis(200));
 
 /// The servers, for one database.
 #[derive(Clone)]
@@ -42,7 +42,7 @@ impl Servers {
 
     pub(crate) async fn call_within(&self, limit: Duration, call: Call) -> Result<Reply, Failed> {
         let deadline = Instant::now() + limit;
-        let (mut pause, mut is_uncertain) = (PAUSES.0, false);
+        let (mut backoff, mut is_uncertain) = (BACKOFF, false);
         loop {
             let attempt = timeout_at(deadline, self.log.call(&self.name, call.clone())).await;
             let error = match attempt {
@@ -51,6 +51,7 @@ impl Servers {
                 Err(_) => Error::Unknown(format!("no response within {limit:?}")),
             };
             is_uncertain |= matches!(error, Error::Unknown(_));
+            let pause = backoff.next_delay();
             if !error.is_transient() || Instant::now() + pause >= deadline {
                 return Err(Failed {
                     error,
@@ -58,7 +59,6 @@ impl Servers {
                 });
             }
             sleep(pause).await;
-            pause = (pause * 2).min(PAUSES.1);
         }
     }
 }

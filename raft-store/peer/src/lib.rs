@@ -26,7 +26,6 @@
 
 mod address;
 mod assembly;
-mod backoff;
 mod config;
 mod counters;
 mod error;

@@ -8,12 +8,12 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use euston_retry::Backoff;
 use futures::Stream;
 use raft_store::Inbox;
 use tokio::time::{sleep, sleep_until};
 
 use crate::address::{Address, URLS_MAX};
-use crate::backoff::Backoff;
 use crate::link::Link;
 use crate::network::Network;
 use crate::peer::Peer;
@@ -51,7 +51,8 @@ pub(crate) async fn run(network: Arc<Network>, peer: Arc<Peer>) {
         if stop.is_cancelled() {
             return;
         }
-        let backoff = Backoff::new(network.config.backoff_min, network.config.backoff_max);
+        let backoff =
+            Backoff::with_jitter(network.config.backoff_min, network.config.backoff_max, 50);
         let sender = Sender {
             network,
             inbox,
@@ -199,7 +200,7 @@ impl Sender {
 
     /// Waits before the next attempt; less if the member calls, or has new urls.
     async fn pause(&mut self) {
-        let pause = self.backoff.pause(rand::random());
+        let pause = self.backoff.next_delay();
         let mut urls = self.peer.urls.subscribe();
         tokio::select! {
             () = sleep(pause) => return,

@@ -44,7 +44,7 @@ pub async fn run(
 ) {
     let mut changed = definitions.cache.subscribe();
     let mut pause = LOOK_EVERY;
-    let mut while_ending = LOOK_WHILE_ENDING;
+    let mut while_ending = euston_retry::Backoff::exact(LOOK_WHILE_ENDING, LOOK_EVERY);
     let mut known = DecodedDefinitions::new();
     // The last change processed while this server was the leader.
     let mut seen = None;
@@ -67,13 +67,10 @@ pub async fn run(
         match look(&registry, &definitions, &mut known).await {
             Ok(true) => {
                 seen = Some(newest);
-                while_ending = LOOK_WHILE_ENDING;
+                while_ending.reset();
             }
             // Objects are still being deleted. No definition changes when that ends, so poll.
-            Ok(false) => {
-                pause = while_ending;
-                while_ending = LOOK_EVERY.min(while_ending * 2);
-            }
+            Ok(false) => pause = while_ending.next_delay(),
             Err(error) => {
                 tracing::warn!(%error, "failed to reconcile a CustomResourceDefinition; retrying");
             }

@@ -191,10 +191,9 @@ impl Feed {
     }
 
     async fn reload(&mut self) -> Watcher {
-        let mut pause = RELOAD_PAUSE;
+        let mut backoff = euston_retry::Backoff::exact(RELOAD_PAUSE, RELOAD_PAUSE_MAX);
         loop {
-            tokio::time::sleep(pause).await;
-            pause = RELOAD_PAUSE_MAX.min(pause * 2);
+            tokio::time::sleep(backoff.next_delay()).await;
             match self.load().await {
                 Ok(watcher) => return watcher,
                 Err(error) => tracing::error!(%error, "failed to read the store; retrying"),

@@ -11,6 +11,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use euston_retry::exponential;
 use euston_scheduler::Resources;
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
@@ -245,8 +246,7 @@ impl Controller {
         };
         attempts.is_running = false;
         if !succeeded {
-            attempts.retry_at =
-                Instant::now() + (TICK * (1 << attempts.failures.min(8))).min(RETRY_MAX);
+            attempts.retry_at = Instant::now() + exponential(TICK, RETRY_MAX, attempts.failures);
             attempts.failures = attempts.failures.saturating_add(1);
         }
         attempts.failures
@@ -282,7 +282,7 @@ impl Controller {
         }
         self.unsettled = unsettled;
         if self.lister.start(self.list_interval) {
-            self.list_interval = (self.list_interval * 2).min(LIST_INTERVAL);
+            self.list_interval = exponential(self.list_interval, LIST_INTERVAL, 1);
             self.running.spawn(self.calls.clone().list());
         }
     }

@@ -46,8 +46,7 @@ pub(super) fn left(failures: u32, last: Timestamp, now: Timestamp) -> Duration {
     if failures == 0 {
         return Duration::ZERO;
     }
-    // 2^10 times the initial delay already exceeds the maximum.
-    let whole = FIRST.saturating_mul(1 << (failures - 1).min(10)).min(MOST);
+    let whole = euston_retry::exponential(FIRST, MOST, failures - 1);
     // A node's clock that is ahead of ours must not make the pause longer.
     let passed = Duration::try_from(now.duration_since(last)).unwrap_or_default();
     whole.saturating_sub(passed)

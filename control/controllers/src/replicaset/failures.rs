@@ -36,8 +36,7 @@ pub(super) fn pause(owned: &[Arc<Pod>], now: Timestamp) -> Option<Duration> {
             (in_a_row, last) = (in_a_row + 1, Some(end));
         }
     }
-    let doubled = in_a_row.checked_sub(2)?;
-    let wait = FIRST.saturating_mul(1 << doubled.min(10)).min(MOST);
+    let wait = euston_retry::exponential(FIRST, MOST, in_a_row.checked_sub(2)?);
     let passed = Duration::try_from(now.duration_since(last?)).unwrap_or_default();
     Some(wait.saturating_sub(passed)).filter(|left| !left.is_zero())
 }

@@ -132,8 +132,7 @@ impl Record {
 }
 
 fn back_off((first, max): (Duration, Duration), failures: u32) -> Duration {
-    let factor = 2_u32.saturating_pow(failures.saturating_sub(1));
-    first.saturating_mul(factor).min(max)
+    euston_retry::exponential(first, max, failures.saturating_sub(1))
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@
 //! it is a standing test of the API's compatibility.
 
 mod api;
-mod backoff;
 mod changes;
 mod compat;
 mod connect;
@@ -27,11 +26,11 @@ mod store;
 mod workers;
 
 pub use api::{Api, List};
-pub use backoff::Backoff;
 pub use changes::{ChangeBatch, Changes};
 pub use compat::*;
 pub use connect::{AddressError, DEFAULT_PORT, SERVER_NAME, ServerAddress, Servers, connect};
 pub use contact::pause;
+pub use euston_retry::Backoff;
 pub use events::{EventRecorder, EventType, reference};
 pub use fence::WriteFence;
 pub use informer::{Informer, InformerBuilder, Selection};

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ahash::RandomState;
+use euston_retry::exponential;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::backoff::exponential;
 use crate::queue_metrics::{self, Backlog, Probe, Series};
 
 type HashMap<K, V> = StdHashMap<K, V, RandomState>;

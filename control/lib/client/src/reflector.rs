@@ -5,6 +5,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use euston_retry::Backoff;
 use futures::AsyncBufReadExt;
 use http::HeaderValue;
 use http::header::ACCEPT_ENCODING;
@@ -18,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::api::{Collection, RawList};
-use crate::backoff::Backoff;
 use crate::contact::pause;
 
 /// The first retry comes quickly (an in-process server that is just starting), later ones spare a

@@ -1,11 +1,15 @@
-//! The retry rule of all HTTP clients of outside services: which statuses are transient, how long to wait, and when to stop.
+//! Exponential back-off, and the retry rule for outside services: which statuses are transient, how long to wait, and when to stop.
 //!
 //! The crate does no I/O. A caller sends its request, and after a transient failure sleeps for [`Attempts::next_delay`].
+
+mod backoff;
 
 use std::time::{Duration, SystemTime};
 
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, StatusCode};
+
+pub use backoff::{Backoff, exponential};
 
 /// Whether a request that got this status can succeed if it is repeated unchanged.
 pub fn is_transient(status: StatusCode) -> bool {
@@ -61,8 +65,7 @@ impl Policy {
         if failures >= self.attempts || requested > self.max_retry_after {
             return None;
         }
-        let factor = 2u32.saturating_pow(failures.saturating_sub(1));
-        let backoff = self.first.saturating_mul(factor).min(self.max);
+        let backoff = exponential(self.first, self.max, failures.saturating_sub(1));
         Some(requested.max(backoff - (backoff / 2).mul_f64(jitter)))
     }
 }

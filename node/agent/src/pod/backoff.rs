@@ -1,5 +1,6 @@
 //! Exponential back-off.
 
+use euston_retry::exponential;
 use std::time::Duration;
 
 /// The first wait.
@@ -12,7 +13,7 @@ const FORGET: Duration = Duration::from_secs(600);
 /// Waits that double from 10 s to 300 s, as the kubelet's for restarts and image pulls do.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Backoff {
-    next: Option<Duration>,
+    failures: u32,
     last: Option<Duration>,
 }
 
@@ -21,11 +22,11 @@ impl Backoff {
     /// and ten minutes of running reset the back-off.
     pub(crate) fn restart(&mut self, ran: Duration) -> Duration {
         if ran >= FORGET {
-            self.next = None;
+            self.failures = 0;
         }
-        let wait = self.next.unwrap_or(Duration::ZERO);
-        self.next = Some(self.next.map_or(FIRST, |next| (next * 2).min(MOST)));
-        wait
+        let doublings = self.failures.checked_sub(1);
+        self.failures = self.failures.saturating_add(1);
+        doublings.map_or(Duration::ZERO, |n| exponential(FIRST, MOST, n))
     }
 
     /// The wait after an attempt failed at `now` (since the agent started).
@@ -34,12 +35,11 @@ impl Backoff {
             .last
             .is_some_and(|last| now.saturating_sub(last) >= FORGET + MOST)
         {
-            self.next = None;
+            self.failures = 0;
         }
-        let wait = self.next.unwrap_or(FIRST);
-        self.next = Some((wait * 2).min(MOST));
+        self.failures = self.failures.saturating_add(1);
         self.last = Some(now);
-        wait
+        exponential(FIRST, MOST, self.failures - 1)
     }
 
     /// Forgets the failures.

@@ -100,7 +100,7 @@ pub(crate) async fn delete(context: &WorkerContext, id: &PodId) {
         }),
         ..DeleteParams::default()
     };
-    let mut wait = Duration::from_millis(200);
+    let mut backoff = euston_retry::Backoff::exact(Duration::from_millis(200), LAST_STATUS);
     while !context.shutdown.is_cancelled() {
         match tokio::time::timeout(LAST_STATUS, api.delete(&id.name, &params)).await {
             Ok(Ok(_)) => return,
@@ -115,8 +115,7 @@ pub(crate) async fn delete(context: &WorkerContext, id: &PodId) {
             }
             Err(_) => {}
         }
-        tokio::time::sleep(wait).await;
-        wait = (wait * 2).min(LAST_STATUS);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 

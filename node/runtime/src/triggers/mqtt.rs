@@ -1,8 +1,9 @@
 //! Spin's MQTT trigger: one subscription for each trigger, whose messages are handled in order.
 
-use super::reconnect::Backoff;
+use super::reconnect;
 use super::{Components, LOG_CONTEXT, TriggerContext, TriggerTask};
 use crate::error::ConfigResult;
+use euston_retry::Backoff;
 use euston_sandbox::databases::mqtt::{self, Broker, Filter};
 use euston_sandbox::databases::{DatabasePools, Error};
 use euston_sandbox::{Component, HandleError, LogLevel, Message, Output};
@@ -57,9 +58,9 @@ impl Subscriber {
         let Some(component) = components.get(&self.component) else {
             return;
         };
-        let mut backoff = Backoff::default();
+        let mut backoff = reconnect::BACKOFF;
         while let Err(error) = self.receive(component, &mut backoff).await {
-            backoff.wait("MQTT", &error, &*self.output).await;
+            reconnect::wait(&mut backoff, "MQTT", &error, &*self.output).await;
         }
     }
 
@@ -70,7 +71,7 @@ impl Subscriber {
             .await?;
         let subscribed = format!("subscribed to the MQTT topic {:?}", self.topic);
         self.output.log(LogLevel::Info, LOG_CONTEXT, &subscribed);
-        *backoff = Backoff::default();
+        backoff.reset();
         loop {
             let mqtt::Message { topic, payload } = messages.next().await?;
             let call = component.deliver(Message::Mqtt {

@@ -1,8 +1,9 @@
 //! Spin's Redis trigger: one subscription for each server, whose messages are handled in order.
 
-use super::reconnect::Backoff;
+use super::reconnect;
 use super::{Components, LOG_CONTEXT, TriggerContext, TriggerTask};
 use crate::error::ConfigResult;
+use euston_retry::Backoff;
 use euston_sandbox::databases::{DatabasePools, Error, redis};
 use euston_sandbox::{HandleError, LogLevel, Message, Output};
 use futures::future::join_all;
@@ -45,10 +46,10 @@ async fn run(
     pools: DatabasePools,
     output: Arc<dyn Output>,
 ) {
-    let mut backoff = Backoff::default();
+    let mut backoff = reconnect::BACKOFF;
     while let Err(error) = receive(&subscription, &components, &pools, &*output, &mut backoff).await
     {
-        backoff.wait("Redis", &error, &*output).await;
+        reconnect::wait(&mut backoff, "Redis", &error, &*output).await;
     }
 }
 
@@ -66,7 +67,7 @@ async fn receive(
         LOG_CONTEXT,
         &format!("subscribed to the Redis channels {channels:?}"),
     );
-    *backoff = Backoff::default();
+    backoff.reset();
     loop {
         let redis::Message { channel, payload } = messages.next().await?;
         let mut calls = Vec::new();

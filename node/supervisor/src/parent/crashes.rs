@@ -33,7 +33,7 @@ pub(super) struct Crashes {
 
 /// Zero for the first `free` of `count`, then doubling from `first`.
 fn back_off(count: u32, free: u32, first: Duration, max: Duration) -> Duration {
-    let doubled = |steps| first.saturating_mul(2_u32.saturating_pow(steps)).min(max);
+    let doubled = |steps| euston_retry::exponential(first, max, steps);
     count.checked_sub(free + 1).map_or(Duration::ZERO, doubled)
 }
 

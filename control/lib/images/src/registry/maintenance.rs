@@ -10,6 +10,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use euston_retry::Backoff;
 use futures::StreamExt;
 use tokio::time::Instant;
 
@@ -179,7 +180,7 @@ pub(super) async fn take_over(
 /// The retry schedule of missing blobs. It has at most one entry per missing blob.
 #[derive(Default)]
 struct Backlog {
-    failed: HashMap<Digest, (Instant, Duration)>,
+    failed: HashMap<Digest, (Instant, Backoff)>,
     /// Whether a failure to copy has been logged.
     complained: bool,
 }
@@ -191,8 +192,8 @@ impl Backlog {
         let mut due = Vec::new();
         for digest in missing {
             match failed.remove(&digest) {
-                Some((at, pause)) => {
-                    self.failed.insert(digest, (at, pause));
+                Some((at, backoff)) => {
+                    self.failed.insert(digest, (at, backoff));
                     if at <= now {
                         due.push(digest);
                     }
@@ -216,8 +217,9 @@ impl Backlog {
         let Some(why) = failure else {
             return;
         };
-        let pause = before.map_or(RETRY_MIN, |(_, pause)| (pause * 2).min(RETRY_MAX));
-        self.failed.insert(digest, (now + pause, pause));
+        let mut backoff = before.map_or(Backoff::exact(RETRY_MIN, RETRY_MAX), |failed| failed.1);
+        let at = now + backoff.next_delay();
+        self.failed.insert(digest, (at, backoff));
         if !self.complained {
             self.complained = true;
             tracing::warn!(%digest, %why, "a blob cannot be copied from another server yet; trying again");
