@@ -4,21 +4,23 @@
 use bytes::{Buf, BufMut, BytesMut};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+type Framing = euston_link::Framing<{ 1 + 4 }, { 16 << 10 }>;
 
 /// The bytes before a frame's payload.
-pub(crate) const HEADER_BYTES: usize = 1 + 4 + 4;
+pub(crate) const HEADER_BYTES: usize = Framing::HEADER_BYTES;
+/// The interval between pings, and the longest silence. TCP notices a lost node much later.
+pub(crate) const KEEP_ALIVE: (Duration, Duration) =
+    (Duration::from_secs(5), Duration::from_secs(20));
 
 /// Appends a frame. `payload` appends the payload, and returns the frame's kind and ID.
 pub(crate) fn put(out: &mut BytesMut, payload: impl FnOnce(&mut BytesMut) -> (u8, u32)) {
-    let start = out.len();
-    out.put_bytes(0, HEADER_BYTES);
-    let (kind, id) = payload(out);
-    let length = out.len() - start - HEADER_BYTES;
-    let mut header = &mut out[start..start + HEADER_BYTES];
-    header.put_u8(kind);
-    header.put_u32(id);
-    // Senders limit frames to a far smaller size.
-    header.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+    Framing::put(out, |out| {
+        let (kind, id) = payload(out);
+        let [a, b, c, d] = id.to_be_bytes();
+        [kind, a, b, c, d]
+    });
 }
 
 /// Sets the ID of the encoded frame at the start of `frame`.
@@ -26,28 +28,10 @@ pub(crate) fn set_id(frame: &mut [u8], id: u32) {
     frame[1..5].copy_from_slice(&id.to_be_bytes());
 }
 
-/// Removes the first frame from the buffer, and returns its kind, ID and payload; `None` if it is
-/// incomplete.
-///
-/// # Errors
-/// `InvalidData` if the payload is longer than `payload_max`.
-pub(crate) fn split(
-    from: &mut BytesMut,
-    payload_max: usize,
-) -> io::Result<Option<(u8, u32, BytesMut)>> {
-    let Some(mut header) = from.get(..HEADER_BYTES) else {
-        return Ok(None);
-    };
-    let (kind, id, length) = (header.get_u8(), header.get_u32(), header.get_u32() as usize);
-    if length > payload_max {
-        return Err(invalid("it is too long"));
-    }
-    if from.len() < HEADER_BYTES + length {
-        from.reserve(HEADER_BYTES + length - from.len());
-        return Ok(None);
-    }
-    from.advance(HEADER_BYTES);
-    Ok(Some((kind, id, from.split_to(length))))
+/// As [`Framing::split`], with the tag as a kind and an ID.
+pub(crate) fn split(from: &mut BytesMut, max: usize) -> io::Result<Option<(u8, u32, BytesMut)>> {
+    let frame = Framing::split(from, max)?;
+    Ok(frame.map(|([kind, id @ ..], payload)| (kind, u32::from_be_bytes(id), payload)))
 }
 
 /// The error for a frame that breaks the protocol.

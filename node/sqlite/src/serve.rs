@@ -85,6 +85,7 @@ impl Server {
             server: self,
         }));
         let receive = |message| link.0.receive(Request::decode(message)?);
+        let queue = (link.0.outgoing.clone(), queue);
         let exchange = frames::exchange(wire, queue, silence_timeout, receive);
         if let Some(error) = link.0.closing.run_until_cancelled(exchange).await {
             tracing::debug!(%error, "a link for database calls has ended");

@@ -6,10 +6,10 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use prost::{Message, Oneof};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -20,13 +20,14 @@ pub const PATH: &str = "/events/link";
 /// The value of the `Upgrade` field.
 pub const PROTOCOL: &str = "euston-events/1";
 
-/// Each end sends an empty frame after this time without another one.
+type Framing = euston_link::Framing<0, { 32 << 10 }>;
+
+/// Each end sends an empty frame at this interval.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
-/// A link ends if a frame or a write takes longer.
+/// A link ends if the peer is silent or a write is blocked for about this long.
 const SILENCE_MAX: Duration = Duration::from_secs(7);
 /// Leaves room for the encoding of many short attributes.
 const FRAME_BYTES_MAX: usize = 4 * EVENT_BYTES_MAX;
-const BUFFER_BYTES: usize = 32 << 10;
 /// [`Outbox::offer`] refuses frames above this.
 const OFFERED_BYTES_MAX: usize = 16 << 20;
 /// [`Outbox::send`] ends the link above this.
@@ -209,20 +210,19 @@ impl Outbox {
         if queued.is_closed || length > FRAME_BYTES_MAX || queued.bytes.len() > bytes_max {
             return false;
         }
-        queued.bytes.reserve(size_of::<u32>() + length);
-        queued.bytes.put_u32(length as u32);
-        // It fails only without room, and the buffer grows.
-        let _ = frame.encode(&mut queued.bytes);
+        queued.bytes.reserve(Framing::HEADER_BYTES + length);
+        Framing::put(&mut queued.bytes, |out| {
+            // It fails only without room, and the buffer grows.
+            let _ = frame.encode(out);
+            []
+        });
         self.changed.notify_one();
         true
     }
 
     async fn write(&self, mut wire: impl AsyncWrite + Unpin) -> io::Result<()> {
         loop {
-            if timeout(KEEP_ALIVE, self.changed.notified()).await.is_err() {
-                self.offer(&());
-                continue;
-            }
+            self.changed.notified().await;
             // Lets the tasks that are ready add their frames to this write.
             tokio::task::yield_now().await;
             let (bytes, is_closed) = {
@@ -247,32 +247,24 @@ impl Outbox {
 pub async fn exchange<In: Message + Default>(
     wire: impl AsyncRead + AsyncWrite,
     outbox: &Outbox,
-    receive: impl FnMut(In),
+    mut receive: impl FnMut(In),
 ) -> io::Result<()> {
     let (reader, writer) = tokio::io::split(wire);
+    let keep_alive = || _ = outbox.offer(&());
+    let reading = euston_link::read(reader, (KEEP_ALIVE, SILENCE_MAX), keep_alive, |buffer| {
+        while let Some(([], frame)) = Framing::split(buffer, FRAME_BYTES_MAX)? {
+            // A small event that is kept must not keep the read buffer allocated.
+            receive(In::decode(match frame.len() > Framing::SHARED_BYTES_MAX {
+                true => frame.freeze(),
+                false => Bytes::copy_from_slice(&frame),
+            })?);
+        }
+        Ok(())
+    });
     let ended = tokio::select! {
         ended = outbox.write(writer) => ended,
-        ended = read(reader, receive) => ended,
+        ended = reading => ended.and(Err(io::ErrorKind::UnexpectedEof.into())),
     };
     outbox.close();
     ended
-}
-
-async fn read<In: Message + Default>(
-    wire: impl AsyncRead + Unpin,
-    mut receive: impl FnMut(In),
-) -> io::Result<()> {
-    let mut wire = BufReader::with_capacity(BUFFER_BYTES, wire);
-    loop {
-        let frame = async {
-            let length = wire.read_u32().await? as usize;
-            if length > FRAME_BYTES_MAX {
-                return Err(io::Error::other(format!("a frame has {length} bytes")));
-            }
-            let mut frame = BytesMut::zeroed(length);
-            wire.read_exact(&mut frame).await?;
-            In::decode(frame.freeze()).map_err(io::Error::other)
-        };
-        receive(timeout(SILENCE_MAX, frame).await??);
-    }
 }

@@ -8,10 +8,7 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::Bytes;
 use euston_tls::HttpsClient;
-use http::{HeaderValue, Request, StatusCode, header};
-use http_body_util::{BodyExt, Empty};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -33,19 +30,11 @@ impl HeartbeatStream {
     /// # Errors
     /// Why connecting failed.
     pub async fn open(client: &HttpsClient, server: &str) -> Result<Self, String> {
-        let body = Empty::<Bytes>::new().map_err(|never| match never {});
-        let request = Request::get(format!("{server}{LINE_PATH}"))
-            .header(header::CONNECTION, HeaderValue::from_static("upgrade"))
-            .header(header::UPGRADE, HeaderValue::from_static(LINE_PROTOCOL))
-            .body(body.boxed_unsync())
-            .map_err(|e| e.to_string())?;
-        let answer = client.upgrade(request).await.map_err(|e| e.to_string())?;
-        if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-            return Err(format!("{server} answers {}", answer.status()));
+        match euston_link::dial(client, format!("{server}{LINE_PATH}"), LINE_PROTOCOL).await {
+            Ok(Ok(wire)) => Ok(Self(wire)),
+            Ok(Err(status)) => Err(format!("{server} answers {status}")),
+            Err(error) => Err(error.to_string()),
         }
-        let upgraded = hyper::upgrade::on(answer).await;
-        let upgraded = upgraded.map_err(|e| e.to_string())?;
-        Ok(Self(TokioIo::new(upgraded)))
     }
 }
 

@@ -4,13 +4,13 @@ use ahash::AHashMap;
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use euston_data_node::Dialer;
+use euston_link::dial;
 use euston_network::sockets::{LINK_PATH, LINK_PROTOCOL, Wire};
 use euston_network::tunnel::{self, Connector, Tunnel, WireError};
 use euston_network::{Body, RemoteTransport, Undelivered};
 use euston_tls::HttpsClient;
-use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
+use http::{Request, Response, Uri};
 use http_body_util::BodyExt;
-use hyper_util::rt::TokioIo;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -101,8 +101,9 @@ impl RemoteTransport for Transport {
         };
         let known = self.get(node);
         let known = known.ok_or_else(|| unreachable("its address is not known".into()))?;
-        match known.agent.open(LINK_PATH, LINK_PROTOCOL).await {
-            Ok(Ok(wire)) => Ok(wire),
+        let url = format!("https://{}{LINK_PATH}", known.agent.address);
+        match dial(&self.client, url, LINK_PROTOCOL).await {
+            Ok(Ok(wire)) => Ok(Box::new(wire)),
             Ok(Err(status)) => Err(unreachable(format!("it responded with {status}"))),
             Err(error) => Err(unreachable(error.to_string())),
         }
@@ -112,58 +113,24 @@ impl RemoteTransport for Transport {
 #[async_trait]
 impl Dialer for Transport {
     async fn dial(&self, address: &str) -> io::Result<Box<dyn euston_data_node::Wire>> {
-        let (client, address) = (self.client.clone(), address.to_owned());
-        let (path, protocol) = (euston_data_node::LINK_PATH, euston_data_node::LINK_PROTOCOL);
-        match (Agent { client, address }).open(path, protocol).await? {
+        let url = format!("https://{address}{}", euston_data_node::LINK_PATH);
+        match dial(&self.client, url, euston_data_node::LINK_PROTOCOL).await? {
             Ok(wire) => Ok(Box::new(wire)),
             Err(status) => Err(io::Error::other(format!("it responded with {status}"))),
         }
     }
 }
 
-impl Agent {
-    fn uri(&self, path: &str) -> http::Result<Uri> {
-        Uri::builder()
-            .scheme("https")
-            .authority(self.address.as_str())
-            .path_and_query(path)
-            .build()
-    }
-
-    /// Opens a connection and upgrades it. The inner error is the status with which the agent declined.
-    async fn open(
-        &self,
-        path: &str,
-        protocol: &'static str,
-    ) -> io::Result<Result<Box<dyn Wire>, StatusCode>> {
-        let mut request = Request::new(euston_network::empty());
-        *request.uri_mut() = self.uri(path).map_err(io::Error::other)?;
-        let headers = request.headers_mut();
-        headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
-        headers.insert(header::UPGRADE, HeaderValue::from_static(protocol));
-        let response = self
-            .client
-            .upgrade(request)
-            .await
-            .map_err(io::Error::other)?;
-        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-            return Ok(Err(response.status()));
-        }
-        let upgraded = hyper::upgrade::on(response)
-            .await
-            .map_err(io::Error::other)?;
-        Ok(Ok(Box::new(TokioIo::new(upgraded))))
-    }
-}
-
 #[async_trait]
 impl Connector for Agent {
     async fn upgrade(&self) -> io::Result<Option<Box<dyn Wire>>> {
-        Ok(self.open(tunnel::PATH, tunnel::PROTOCOL).await?.ok())
+        let url = format!("https://{}{}", self.address, tunnel::PATH);
+        let dialed = dial(&self.client, url, tunnel::PROTOCOL).await?;
+        Ok(dialed.ok().map(|wire| Box::new(wire) as _))
     }
 
     async fn post(&self, mut request: Request<Body>) -> Result<Response<Body>, WireError> {
-        let uri = self.uri(tunnel::PATH);
+        let uri = Uri::try_from(format!("https://{}{}", self.address, tunnel::PATH));
         *request.uri_mut() = uri.map_err(|error| WireError::NotConnected(error.to_string()))?;
         match self.client.send(request).await {
             Ok(response) => Ok(response.map(|body| body.map_err(Into::into).boxed_unsync())),

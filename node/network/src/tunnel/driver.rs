@@ -1,30 +1,26 @@
-//! Reads and writes a link's connection, and detects a dead peer.
+//! Reads and writes a link's connection.
 
 use super::frame::{Control, Decoder};
 use super::link::{Link, Output};
 use super::state::{Accepted, State};
+use crate::framing::KEEP_ALIVE;
 use crate::remote::Wire;
 use bytes::BytesMut;
 use std::future::poll_fn;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::time::{sleep, timeout};
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::time::timeout;
 
-const PING_INTERVAL: Duration = Duration::from_secs(5);
-/// A link fails after this many whole intervals without input. Counting intervals keeps a pause of
-/// this process from looking like one of the peer.
-const SILENT_INTERVALS_MAX: u32 = 3;
-/// A client closes its link after this many intervals without a request.
+/// A client closes its link after this many pings without a request.
 const IDLE_INTERVALS_MAX: u32 = 12;
 /// How long a finished link waits for the peer to close. Closing a socket that has unread input
 /// resets it, and the peer could lose the last frames.
 const LINGER: Duration = Duration::from_secs(1);
-/// The free space that a read gets at least.
-const READ_BYTES: usize = 16 << 10;
+/// An idle link frees a larger write buffer.
+const IDLE_BYTES_MAX: usize = 16 << 10;
 
 /// Closes its link when it is dropped.
 pub(super) struct Driver(pub(super) Arc<Link>);
@@ -37,10 +33,18 @@ impl Drop for Driver {
 
 impl Driver {
     /// Runs until the link has finished or failed. `accept` gets each request with the ID of its stream.
-    pub(super) async fn run(self, wire: Box<dyn Wire>, accept: impl FnMut(u32, Accepted)) {
+    pub(super) async fn run(self, wire: Box<dyn Wire>, mut accept: impl FnMut(u32, Accepted)) {
         let (input, output) = tokio::io::split(wire);
-        let silent = AtomicU32::new(0);
-        let mut reading = pin!(self.read(input, &silent, accept));
+        let mut decoder = Decoder::default();
+        let reading = euston_link::read(input, KEEP_ALIVE, self.keep_alive(), |buffer| {
+            while let Some((id, frame)) = decoder.decode(buffer)? {
+                if let Some(request) = self.0.update(|state| state.receive(id, frame))? {
+                    accept(id, request);
+                }
+            }
+            Ok(())
+        });
+        let mut reading = pin!(reading);
         let ended = tokio::select! {
             ended = reading.as_mut() => ended,
             ended = self.write(output) => {
@@ -49,32 +53,9 @@ impl Driver {
                 }
                 ended
             }
-            error = self.keep_alive(&silent) => Err(error),
         };
         if let Err(error) = ended {
             tracing::debug!(%error, "a tunnel link between two nodes failed");
-        }
-    }
-
-    /// Never waits for a stream or for the output. Two nodes that waited for each other to read would deadlock.
-    async fn read(
-        &self,
-        mut input: impl AsyncRead + Unpin,
-        silent: &AtomicU32,
-        mut accept: impl FnMut(u32, Accepted),
-    ) -> io::Result<()> {
-        let (mut buffer, mut decoder) = (BytesMut::new(), Decoder::default());
-        loop {
-            buffer.reserve(READ_BYTES);
-            if input.read_buf(&mut buffer).await? == 0 {
-                return Ok(());
-            }
-            silent.store(0, Relaxed);
-            while let Some((id, frame)) = decoder.decode(&mut buffer)? {
-                if let Some(request) = self.0.update(|state| state.receive(id, frame))? {
-                    accept(id, request);
-                }
-            }
         }
     }
 
@@ -92,20 +73,16 @@ impl Driver {
             output.flush().await?;
             self.0.release_room(room);
             // Only pings or credit: the link is idle, and needs no large buffer.
-            if room == 0 && buffer.capacity() > READ_BYTES {
+            if room == 0 && buffer.capacity() > IDLE_BYTES_MAX {
                 buffer = BytesMut::new();
             }
             buffer.clear();
         }
     }
 
-    async fn keep_alive(&self, silent: &AtomicU32) -> io::Error {
+    fn keep_alive(&self) -> impl FnMut() {
         let (mut mark, mut idle) = (None, 0);
-        loop {
-            sleep(PING_INTERVAL).await;
-            if silent.fetch_add(1, Relaxed) >= SILENT_INTERVALS_MAX {
-                return io::Error::new(ErrorKind::TimedOut, "the other node has stopped sending");
-            }
+        move || {
             self.0.update(|state: &mut State| {
                 let before = std::mem::replace(&mut mark, state.idle_mark());
                 idle = if mark.is_some() && mark == before {

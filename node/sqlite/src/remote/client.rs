@@ -160,6 +160,7 @@ impl Link {
                 }
             };
             let receive = |message| self.receive(Reply::decode(message)?);
+            let queue = (self.outgoing.clone(), queue);
             let error = frames::exchange(wire, queue, config.silence_timeout, receive).await;
             tracing::info!(address, %error, "the link to the owner of a database failed");
             LinkError::Broken(error.to_string())

@@ -5,17 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
 use euston_client::{ChangeBatch, Informer, Selection, without_managed_fields};
 use euston_dispatcher::Dispatcher;
 use euston_events::link::{PATH, PROTOCOL};
-use euston_machine::describe;
+use euston_link::dial;
 use euston_tls::HttpsClient;
-use http::header::{CONNECTION, UPGRADE};
-use http::{Request, StatusCode};
-use http_body_util::{BodyExt, Empty};
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
+use http::StatusCode;
 use k8s_openapi::api::core::v1::Node;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -101,51 +96,32 @@ async fn keep_open(
 ) {
     let (mut delay, mut warn_at) = (REDIAL_MIN, Some(Instant::now() + WARN_AFTER));
     loop {
-        let dialed = timeout(DIAL_TIMEOUT, Box::pin(dial(&https, address))).await;
-        match dialed.context("no response").and_then(|dialed| dialed) {
-            Ok(Some(wire)) => {
+        let url = format!("https://{address}{PATH}");
+        let dialed = timeout(DIAL_TIMEOUT, Box::pin(dial(&https, url, PROTOCOL))).await;
+        let mut report = |error: String| match warn_at.take_if(|at| *at <= Instant::now()) {
+            Some(_) => tracing::warn!(%node, %error, "the node's pods cannot publish events"),
+            None => tracing::debug!(%node, %error, "cannot open the event link"),
+        };
+        match dialed {
+            Ok(Ok(Ok(wire))) => {
                 let opened = Instant::now();
-                let result = dispatcher.serve_link(&node, TokioIo::new(wire)).await;
+                let result = dispatcher.serve_link(&node, wire).await;
                 tracing::debug!(%node, ?result, "the event link ended");
                 if opened.elapsed() > REDIAL_MAX {
                     delay = REDIAL_MIN;
                 }
                 warn_at = Some(Instant::now() + WARN_AFTER);
             }
-            Ok(None) => delay = REDIAL_UNSUPPORTED,
-            Err(error) => {
-                let error = describe::sentence(&error);
-                match warn_at.take_if(|at| *at <= Instant::now()) {
-                    Some(_) => {
-                        tracing::warn!(%node, %error, "the node's pods cannot publish events")
-                    }
-                    None => tracing::debug!(%node, %error, "cannot open the event link"),
-                }
-            }
+            Ok(Ok(Err(StatusCode::NOT_FOUND))) => delay = REDIAL_UNSUPPORTED,
+            Ok(Ok(Err(status))) => report(format!("it responded with {status}")),
+            Ok(Err(error)) => report(error.to_string()),
+            Err(_) => report(format!("no response within {DIAL_TIMEOUT:?}")),
         }
         delay = tokio::select! {
-            () = sleep(delay) => (2 * delay).min(REDIAL_MAX),
+            () = sleep(delay) => euston_retry::exponential(delay, REDIAL_MAX, 1),
             () = node_changed.notified() => REDIAL_MIN,
         };
     }
-}
-
-/// `None` if the node's release has no links.
-async fn dial(https: &HttpsClient, address: SocketAddr) -> anyhow::Result<Option<Upgraded>> {
-    let request = Request::get(format!("https://{address}{PATH}"))
-        .header(CONNECTION, "upgrade")
-        .header(UPGRADE, PROTOCOL)
-        .body(Empty::new().map_err(|never| match never {}).boxed_unsync())?;
-    let response = https.upgrade(request).await?;
-    let status = response.status();
-    if status == StatusCode::NOT_FOUND {
-        return Ok(None);
-    }
-    ensure!(
-        status == StatusCode::SWITCHING_PROTOCOLS,
-        "it responded with {status}"
-    );
-    Ok(Some(hyper::upgrade::on(response).await?))
 }
 
 #[cfg(test)]

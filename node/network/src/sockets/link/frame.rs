@@ -242,6 +242,13 @@ mod tests {
     }
 
     #[test]
+    fn frames_have_the_released_bytes() {
+        let (mut wire, bytes) = (BytesMut::new(), Bytes::from("ab"));
+        Frame::Data { id: 0x102, bytes }.encode(&mut wire);
+        assert_eq!(*wire, [4, 0, 0, 1, 2, 0, 0, 0, 2, b'a', b'b']);
+    }
+
+    #[test]
     fn frames_come_out_as_they_went_in_wherever_the_wire_cuts_them() {
         let mut wire = BytesMut::new();
         for frame in frames() {

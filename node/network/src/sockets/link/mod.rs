@@ -11,6 +11,7 @@ mod frame;
 
 use super::local::LocalSockets;
 use super::replies::ReplyPath;
+use crate::framing::KEEP_ALIVE;
 use crate::netpolicy::Peer;
 use crate::remote::{RemoteTransport, Wire};
 use crate::socket_table::{Client, Resource, Stream};
@@ -25,7 +26,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::io::{AsyncWriteExt, WriteHalf};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -37,16 +38,11 @@ pub const LINK_PROTOCOL: &str = "euston-link/1";
 
 /// Frames that wait to be written. With all of them full of data, 2 MiB; then connections wait their turn.
 const FRAMES_MAX: usize = 128;
-/// The keep-alive interval of an idle link.
-const PING_INTERVAL: Duration = Duration::from_secs(5);
-/// A link fails after this long without a frame. Other nodes learn of a lost node no sooner, and
-/// TCP much later.
-const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// How long another node may take to connect: it may wait 10 s for a guest to accept.
 const OPEN_WAIT: Duration = Duration::from_secs(15);
 /// Connections on one link, in each direction; the next one is refused. All pods of a large node together.
 const CHANNELS_MAX: usize = 65_536;
-/// A link that carries nothing for so many [`PING_INTERVAL`] is closed: a minute.
+/// A link that carries nothing but this many pings is closed: a minute.
 const IDLE_MAX: u32 = 12;
 
 /// The links that this node opened, by destination node. A node's lock is held while its link is
@@ -113,8 +109,15 @@ impl Link {
     async fn run(self: Arc<Self>, wire: Box<dyn Wire>, frames: mpsc::Receiver<Frame>) {
         let _closing = Closing(&self);
         let (reading, writing) = tokio::io::split(wire);
+        let ping = || drop(self.out.try_send(Frame::Ping));
+        let reading = euston_link::read(reading, KEEP_ALIVE, ping, |buffer| {
+            while let Some(frame) = Frame::decode(buffer)? {
+                self.take(frame)?;
+            }
+            Ok(())
+        });
         let ended = tokio::select! {
-            ended = self.read(reading) => ended,
+            ended = reading => ended,
             ended = self.write(writing, frames) => ended,
             () = self.lost.cancelled() => Err(io::Error::other("the other node is lost")),
         };
@@ -144,21 +147,13 @@ impl Link {
     ) -> io::Result<()> {
         let mut buffer = BytesMut::new();
         let mut idle = 0;
-        loop {
-            match timeout(PING_INTERVAL, frames.recv()).await {
-                Ok(Some(frame)) => {
-                    idle = 0;
-                    frame.encode(&mut buffer);
-                }
-                Ok(None) => return Ok(()),
-                Err(_) => {
-                    idle += 1;
-                    if self.ours && idle >= IDLE_MAX && self.retire() {
-                        return Ok(());
-                    }
-                    Frame::Ping.encode(&mut buffer);
-                }
+        while let Some(frame) = frames.recv().await {
+            let is_idle = matches!(frame, Frame::Ping) && frames.is_empty();
+            idle = if is_idle { idle + 1 } else { 0 };
+            if self.ours && idle >= IDLE_MAX && self.retire() {
+                break;
             }
+            frame.encode(&mut buffer);
             while buffer.len() < 4 * frame::DATA_BYTES_MAX
                 && let Ok(frame) = frames.try_recv()
             {
@@ -167,29 +162,9 @@ impl Link {
             writing.write_all_buf(&mut buffer).await?;
             writing.flush().await?;
         }
+        Ok(())
     }
 
-    async fn read(self: &Arc<Self>, mut reading: ReadHalf<Box<dyn Wire>>) -> io::Result<()> {
-        let mut buffer = BytesMut::new();
-        loop {
-            while let Some(frame) = Frame::decode(&mut buffer)? {
-                self.take(frame)?;
-            }
-            buffer.reserve(frame::DATA_BYTES_MAX);
-            match timeout(SILENCE_MAX, reading.read_buf(&mut buffer)).await {
-                Ok(Ok(0)) => return Ok(()),
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => return Err(error),
-                Err(_) => {
-                    let why = format!("the other node sent nothing for {SILENCE_MAX:?}");
-                    return Err(io::Error::new(ErrorKind::TimedOut, why));
-                }
-            }
-        }
-    }
-
-    /// Handles a frame without blocking. Two nodes that waited for each other to read would
-    /// deadlock.
     fn take(self: &Arc<Self>, frame: Frame) -> io::Result<()> {
         let mut table = self.channels.lock();
         match frame {

@@ -1,0 +1,12 @@
+//! Links: connections between two processes that are upgraded from HTTPS and carry frames.
+//!
+//! [`dial`] and [`accept`] open one, [`Framing`] delimits its frames, and [`read`] reads it and keeps it alive. Each protocol has
+//! its own write queue, because their flow control differs.
+
+mod framing;
+mod read;
+mod upgrade;
+
+pub use framing::Framing;
+pub use read::read;
+pub use upgrade::{Connection, accept, dial};
