@@ -171,7 +171,7 @@ impl ApiArgs {
                     .with_context(context)?
             }
         };
-        let client = reqwest::Client::builder().tls_backend_preconfigured(tls);
+        let client = euston_tls::outside_client(tls);
         let settings = OidcSettings {
             issuer_url: issuer_url.clone(),
             client_id: client_id.clone(),

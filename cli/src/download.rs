@@ -14,9 +14,7 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 /// For an error status, a timeout, or a body of more than `bytes_max`.
 pub(crate) async fn fetch(url: &str, bytes_max: usize) -> anyhow::Result<Bytes> {
     let roots = rustls::RootCertStore::empty();
-    let client = reqwest::Client::builder()
-        .tls_backend_preconfigured(euston_tls::public_config(roots)?)
-        .user_agent(concat!("euston/", env!("CARGO_PKG_VERSION")))
+    let client = euston_tls::outside_client(euston_tls::public_config(roots)?)
         .connect_timeout(IDLE_TIMEOUT)
         .read_timeout(IDLE_TIMEOUT)
         .timeout(DOWNLOAD_TIMEOUT)

@@ -1,7 +1,5 @@
 //! The proxy variables of the environment, and the proxy for the API server.
 
-use std::net::IpAddr;
-
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -63,8 +61,7 @@ pub(crate) fn configured(kubeconfig: &Kubeconfig) -> Option<String> {
 
 /// The proxy for `server`, with its credentials. As with kubectl, loopback is never proxied.
 fn proxy(proxies: &Matcher, server: &Uri) -> anyhow::Result<Option<Uri>> {
-    let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
-    let loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let loopback = server.host().is_some_and(euston_tls::is_loopback);
     let Some(proxy) = proxies.intercept(server).filter(|_| !loopback) else {
         return Ok(None);
     };

@@ -2,18 +2,14 @@
 //! metadata service is consulted.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use euston_machine::text_file;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use rusty_s3::{Credentials, UrlStyle};
 
 use crate::s3::Bucket;
 
 pub(crate) const S3_SCHEME: &str = "s3://";
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const PART_BYTES: usize = 16 << 20;
 
 /// How to reach S3. A setting that is `None` comes from the environment, or has its default.
@@ -103,15 +99,14 @@ impl S3Options {
             let context = || format!("cannot read CA certificates from {}", file.display());
             let pem = text_file::read(&file).map_err(|e| e.cause);
             let pem = pem.with_context(context)?;
-            let certificates = CertificateDer::pem_slice_iter(pem.as_bytes());
-            let (added, _) = roots.add_parsable_certificates(certificates.flatten());
-            ensure!(added > 0, "{}: it has none", context());
+            roots = euston_tls::parse_roots(pem.as_bytes())
+                .with_context(|| format!("{}: it has none", context()))?;
         }
-        Ok(reqwest::Client::builder()
-            .tls_backend_preconfigured(euston_tls::public_config(roots)?)
-            .redirect(reqwest::redirect::Policy::none())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .build()?)
+        Ok(
+            euston_tls::outside_client(euston_tls::public_config(roots)?)
+                .redirect(reqwest::redirect::Policy::none())
+                .build()?,
+        )
     }
 }
 

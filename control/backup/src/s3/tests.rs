@@ -155,9 +155,7 @@ async fn upload(length: usize, faults: &[(Operation, Fault)]) -> (Result<(), Str
     tokio::spawn(axum::serve(listener, app).into_future());
     let bucket = rusty_s3::Bucket::new(url.parse().unwrap(), rusty_s3::UrlStyle::Path, "b", "r");
     let tls = euston_tls::public_config(rustls::RootCertStore::empty()).unwrap();
-    let http = reqwest::Client::builder()
-        .tls_backend_preconfigured(tls)
-        .no_proxy();
+    let http = euston_tls::outside_client(tls).no_proxy();
     let bucket = Bucket::new(
         bucket.unwrap(),
         Credentials::new("a", "b"),

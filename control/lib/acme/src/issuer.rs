@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
+use euston_tls::{outside_client, parse_roots, public_config};
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A certificate chain takes a few KiB.
@@ -46,12 +45,9 @@ impl Issuer {
         }
         let mut roots = rustls::RootCertStore::empty();
         if let Some(pem) = ca_pem {
-            let (added, _) =
-                roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem).flatten());
-            ensure!(added > 0, "the CA file has no certificate in PEM format");
+            roots = parse_roots(pem).context("the CA file has no certificate in PEM format")?;
         }
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(euston_tls::public_config(roots)?)
+        let client = outside_client(public_config(roots)?)
             .https_only(true)
             .timeout(REQUEST_TIMEOUT)
             .build()?;

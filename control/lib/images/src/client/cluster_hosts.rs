@@ -3,11 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use euston_tls::{client_config, is_loopback, outside_client};
 use reqwest::Url;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-
-use super::remote_registries::{client_builder, is_loopback};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -41,12 +38,10 @@ impl ClusterHosts {
     /// Whether `host` has a certificate from the cluster's CA, as other servers and load balancer
     /// names do. The request carries no credentials.
     pub(super) async fn has_cluster_certificate(&self, host: &str) -> bool {
-        let ca_pem = (self.ca_pem)();
-        let roots = CertificateDer::pem_slice_iter(ca_pem.as_bytes()).flatten();
-        let Ok(builder) = client_builder(roots.collect()) else {
+        let Ok(tls) = client_config(&(self.ca_pem)(), None) else {
             return false;
         };
-        let builder = builder
+        let builder = outside_client(tls)
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none());
         let Ok(client) = builder.timeout(PROBE_TIMEOUT).build() else {

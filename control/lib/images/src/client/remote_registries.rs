@@ -7,12 +7,12 @@
 //! Sources: <https://github.com/opencontainers/distribution-spec/blob/main/spec.md>,
 //! <https://distribution.github.io/distribution/spec/auth/token/> (and `oauth/` beside it).
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use euston_tls::{is_loopback, outside_client, public_config};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_auth::parser::ChallengeParser;
@@ -20,7 +20,6 @@ use http_body_util::{BodyExt, Limited};
 use parking_lot::Mutex;
 use reqwest::redirect::Policy;
 use reqwest::{RequestBuilder, Url};
-use rustls::pki_types::CertificateDer;
 use serde::Deserialize;
 use tokio::sync::OnceCell;
 
@@ -32,7 +31,6 @@ use super::throttle::{Account, Throttle};
 use crate::Reference;
 use crate::credentials::Credential;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Registries redirect blob requests once, or rarely twice.
 const REDIRECTS_MAX: usize = 5;
 /// A token is a few kilobytes.
@@ -43,7 +41,6 @@ const RETRIES: euston_retry::Policy = euston_retry::Policy {
     max_retry_after: Duration::from_secs(5),
     ..euston_retry::Policy::DEFAULT
 };
-const USER_AGENT: &str = concat!("euston/", env!("CARGO_PKG_VERSION"));
 
 /// The client for external registries. Clones share connections.
 #[derive(Clone)]
@@ -127,30 +124,10 @@ fn api_host(host: &str) -> &str {
     }
 }
 
-/// Whether a registry is on this machine, so that its traffic cannot be intercepted.
-pub(super) fn is_loopback(host: &str) -> bool {
-    let name = match host.strip_prefix('[') {
-        Some(rest) => rest.split(']').next().unwrap_or(rest),
-        None => host.split(':').next().unwrap_or(host),
-    };
-    name == "localhost" || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-}
-
 fn client(settings: &RegistrySettings) -> Result<reqwest::Client, String> {
-    // Without system certificates, plain HTTP registries still work.
-    let mut roots = rustls_native_certs::load_native_certs().certs;
-    roots.extend(settings.authorities.iter().flat_map(|ca| ca.0.clone()));
-    client_builder(roots)?.build().map_err(|e| chain(&e))
-}
-
-pub(super) fn client_builder(
-    trusted: Vec<CertificateDer<'_>>,
-) -> Result<reqwest::ClientBuilder, String> {
     let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(trusted);
-    let tls = euston_trust::client(roots)
-        .map_err(|e| e.to_string())?
-        .with_no_client_auth();
+    roots.add_parsable_certificates(settings.authorities.iter().flat_map(|ca| ca.0.clone()));
+    let tls = public_config(roots).map_err(|e| e.to_string())?;
     let redirects = Policy::custom(|attempt| {
         let before = attempt.previous();
         let secret = before.last().is_some_and(|url| url.scheme() == "https");
@@ -162,12 +139,8 @@ pub(super) fn client_builder(
             attempt.follow()
         }
     });
-    Ok(reqwest::Client::builder()
-        .tls_backend_preconfigured(tls)
-        .redirect(redirects)
-        .connect_timeout(CONNECT_TIMEOUT)
-        .read_timeout(ANSWER_TIMEOUT)
-        .user_agent(USER_AGENT))
+    let builder = outside_client(tls).read_timeout(ANSWER_TIMEOUT);
+    builder.redirect(redirects).build().map_err(|e| chain(&e))
 }
 
 /// One caller's authentication state for a repository.

@@ -171,6 +171,27 @@ fn settled(total: u64) -> impl Fn(Counts) -> bool {
 
 const SINGLY: [(&str, &str); 1] = [("BLRP_MAX_EXPORT_BATCH_SIZE", "1")];
 
+/// The exporters run in a child process, which has the variable. The parent's collector is their proxy.
+#[tokio::test]
+async fn exports_use_the_proxy_except_to_loopback() {
+    const NAME: &str = "export::tests::exports_use_the_proxy_except_to_loopback";
+    let local = Fixture::new(&[], Vec::new()).await;
+    if std::env::var_os("EUSTON_TEST_CHILD").is_some() {
+        let endpoint = [("EXPORTER_OTLP_ENDPOINT", "http://collector.invalid")];
+        let remote = Fixture::new(&endpoint, Vec::new()).await;
+        for (fixture, line) in [(&local, "direct"), (&remote, "proxied")] {
+            fixture.push([line]);
+            assert_eq!(fixture.export(settled(1)).await.exported, 1, "{line}");
+        }
+        return;
+    }
+    let mut child = tokio::process::Command::new(std::env::current_exe().unwrap());
+    child.arg(NAME).env_clear().env("EUSTON_TEST_CHILD", "1");
+    child.env("HTTP_PROXY", &local.queue.signal.endpoint);
+    assert!(child.status().await.unwrap().success());
+    assert_eq!(local.received(), ["proxied"]);
+}
+
 #[tokio::test]
 async fn a_burst_of_10000_lines_reaches_a_slow_collector_in_order() {
     let fixture = Fixture::new(&[], Vec::new()).await;
