@@ -302,6 +302,11 @@ impl Admission {
         Ok(warnings)
     }
 
+    /// Whether a policy or a webhook may change the object.
+    pub fn may_mutate_dynamically(&self, ask: &AdmissionAttributes<'_>) -> bool {
+        self.dynamic.mutations.are_in_force() || self.dynamic.webhooks.may_care(ask)
+    }
+
     fn fill(&self, request: &Request<'_>, object: &mut dyn AnyObject) -> Result<()> {
         if request.part != Part::Main {
             return Ok(());

@@ -10,7 +10,7 @@ use euston_model::managed_fields::split;
 use euston_model::options::{FieldValidation, WriteOptions};
 
 use super::update::Change;
-use super::{ATTEMPTS_MAX, Precondition, Registry, Saved, ownership};
+use super::{ATTEMPTS_MAX, Precondition, Registry, Saved, migrated_fields, ownership};
 use crate::resources::{Resource, name_of, namespace_of};
 use crate::storage::{Entry, ObjectKey};
 
@@ -44,13 +44,33 @@ impl Registry {
         options: &WriteOptions,
         application: &ApplyConfiguration,
     ) -> Result<Saved> {
+        let is_kubectl = options.manager.as_deref() == Some(migrated_fields::KUBECTL);
+        let mut invalid = None;
         for _ in 0..ATTEMPTS_MAX {
-            let change = |entry: &Entry| self.applied(resource, part, options, application, entry);
+            let change = |entry: &Entry| {
+                self.applied(
+                    resource,
+                    part,
+                    options,
+                    application,
+                    entry,
+                    invalid.as_ref(),
+                )
+            };
             let changed = self
                 .change(resource, key, part, options, |_, entry| change(entry))
                 .await;
             match changed {
                 Err(error) if error.code == 404 && creates(part, options) => {}
+                Err(error)
+                    if error.code == 422
+                        && is_kubectl
+                        && invalid.is_none()
+                        && creates(part, options) =>
+                {
+                    invalid = Some(error);
+                    continue;
+                }
                 other => return other,
             }
             let name = name_of(key);
@@ -100,6 +120,7 @@ impl Registry {
         Err(resource.stale(name_of(key)))
     }
 
+    /// `invalid` is the error of an earlier attempt. It stands unless there are [`migrated_fields`] to release.
     fn applied(
         &self,
         resource: Resource<'_>,
@@ -107,6 +128,7 @@ impl Registry {
         options: &WriteOptions,
         application: &ApplyConfiguration,
         entry: &Entry,
+        invalid: Option<&ApiError>,
     ) -> Result<Change> {
         let kind = resource.kind;
         let parts = entry.parts();
@@ -118,6 +140,12 @@ impl Registry {
             managed.rename(there, here);
         }
         let config = self.config(resource, part, options, application)?;
+        let mut warnings = application.warnings.clone();
+        if let Some(error) = invalid {
+            let schema = kind.rules.shown_schema();
+            let warning = migrated_fields::release(schema, &live, &mut managed, &config.manager);
+            warnings.push(warning.ok_or_else(|| error.clone())?);
+        }
         let applied = euston_fields::apply(
             kind.rules.shown_schema(),
             Some(&live),
@@ -131,7 +159,7 @@ impl Registry {
         Ok(Change {
             object,
             precondition: application.precondition.clone(),
-            warnings: application.warnings.clone(),
+            warnings,
             owners: Some(stored(kind, applied.managed).to_json()),
         })
     }

@@ -106,6 +106,22 @@ impl Registry {
             dry_run: options.dry_run,
         };
         rules.default(object.as_mut());
+        // As in Kubernetes, the client owns the defaults, but not what admission and the strategy add.
+        let owners = match owners {
+            Some(owners) => owners,
+            None => {
+                let sent = resource.encode(&object)?;
+                ownership::written(
+                    resource.kind,
+                    Part::Main,
+                    options,
+                    None,
+                    &sent,
+                    None,
+                    &asked,
+                )?
+            }
+        };
         let mut warnings = self.admission.mutate(&request, &ask, &mut object).await?;
         rules.prepare_for_create(object.as_mut());
         self.admission.permit(&request, object.as_ref())?;
@@ -136,7 +152,7 @@ impl Registry {
         warnings.extend(self.admission.validate_workload(&ask).await?);
         warnings.extend(self.admission.validate_dynamic(&ask).await?);
         warnings.extend(rules.warnings(object.as_ref()));
-        // Without the addresses that the server allocated, which no field manager owns.
+        // Without the addresses that the server allocated, which need no warning.
         let json = resource.encode(bare.as_ref().unwrap_or(&object))?;
         warnings.extend(no_effect::warnings(
             &resource.kind.names,
@@ -144,10 +160,6 @@ impl Registry {
             &json,
             self.admission.cloud_load_balancers,
         ));
-        let owners = match owners {
-            Some(owners) => owners,
-            None => ownership::written(resource.kind, Part::Main, options, None, &json, &asked)?,
-        };
         // Reuse the encoding if no addresses were added.
         let mut encoded = bare.is_none().then_some(json);
 

@@ -7,6 +7,7 @@ mod apply;
 mod create;
 mod delete;
 mod full_store;
+mod migrated_fields;
 mod ownership;
 mod update;
 mod virtual_kinds;

@@ -87,13 +87,15 @@ pub(super) fn read<'a>(kind: &Kind, owners: Option<&'a [u8]>) -> Managed<'a> {
 }
 
 /// The `managedFields` after a write other than an apply. `old` is `None` on creation, and `new` is
-/// the object without `managedFields`.
+/// the object without `managedFields`. `sent` is its state before admission and the strategy, whose changes the client
+/// does not own.
 pub(super) fn written(
     kind: &Kind,
     part: Part,
     options: &WriteOptions,
     old: Option<&Parts<'_>>,
     new: &[u8],
+    sent: Option<&[u8]>,
     asked: &RequestedFields,
 ) -> Result<Owners> {
     let same = old.is_some_and(|old| old.lean == new);
@@ -135,6 +137,10 @@ pub(super) fn written(
         let schema = kind.rules.type_schema();
         let old_json = old.map(|old| &*old.lean);
         let mut diff = compare_objects(schema, old_json, new).map_err(ApiError::internal)?;
+        if let Some(sent) = sent.filter(|sent| *sent != new) {
+            let requested = compare_objects(schema, old_json, sent).map_err(ApiError::internal)?;
+            diff.changed = diff.changed.intersection(&requested.changed);
+        }
         if old.is_none() && has_status(kind) {
             // The server sets the status, so the client does not own it.
             diff.changed.remove_field("status");

@@ -209,6 +209,12 @@ impl Registry {
             connection: None,
             dry_run: options.dry_run,
         };
+        normalize(resource, part, new.as_mut(), old.as_ref(), name_of(key))?;
+        // Status updates are frequent, and only policies and webhooks mutate them.
+        let may_differ = part == Part::Main || self.admission.may_mutate_dynamically(&ask);
+        let sent = (may_differ && owners.is_none() && options.manager.is_some())
+            .then(|| resource.encode(&new))
+            .transpose()?;
         let settled = self.settle(&request, &ask, new, name_of(key), entry.revision);
         let (new, reserved, told) = settled.await?;
         warnings.extend(told);
@@ -236,8 +242,8 @@ impl Registry {
         let owners = match owners {
             Some(json) => ownership::applied(resource.kind, before, &lean, json),
             None => {
-                let old = Some(before);
-                ownership::written(resource.kind, part, options, old, &lean, &asked)?
+                let (old, sent) = (Some(before), sent.as_deref());
+                ownership::written(resource.kind, part, options, old, &lean, sent, &asked)?
             }
         };
         let lean = resource.kind.to_stored(lean).await?;
@@ -312,11 +318,6 @@ impl Registry {
         };
         let rules = &resource.kind.rules;
         let mut errors = ErrorList::new();
-        let given = new.meta().name.as_deref().unwrap_or_default();
-        if given != name {
-            return Err(name_mismatch(given, name));
-        }
-        metadata::settle_namespace(resource, new.meta_mut(), old.meta().namespace.as_deref())?;
         let mut told = Vec::new();
         if matches!(part, Part::Status | Part::Of(_)) {
             told = self.admission.mutate(request, ask, &mut new).await?;
@@ -359,8 +360,6 @@ impl Registry {
             }
             Part::Main => {}
         }
-        metadata::carry_over(new.meta_mut(), old.meta());
-        rules.default(new.as_mut());
         told.extend(self.admission.mutate(request, ask, &mut new).await?);
         rules.prepare_for_update(new.as_mut(), old);
         let mut reserved = self.admission.reserve(new.as_mut(), Some(old), &mut errors);
@@ -379,6 +378,26 @@ impl Registry {
         self.admission.validate(request, new.as_mut(), at).await?;
         Ok((new, reserved, told))
     }
+}
+
+/// Checks the name and the namespace. An update of the whole object also gets the server's metadata and the defaults.
+fn normalize(
+    resource: Resource<'_>,
+    part: Part,
+    new: &mut dyn AnyObject,
+    old: &dyn AnyObject,
+    name: &str,
+) -> Result<()> {
+    let given = new.meta().name.as_deref().unwrap_or_default();
+    if given != name {
+        return Err(name_mismatch(given, name));
+    }
+    metadata::settle_namespace(resource, new.meta_mut(), old.meta().namespace.as_deref())?;
+    if part == Part::Main {
+        metadata::carry_over(new.meta_mut(), old.meta());
+        resource.kind.rules.default(new);
+    }
+    Ok(())
 }
 
 /// 400 for an object whose name differs from the name in the path.
