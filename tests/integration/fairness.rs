@@ -27,7 +27,7 @@ async fn small_plane(priority_and_fairness: bool) -> ControlPlane {
 }
 
 /// Sends all requests of all users to a new level. Returns the UIDs of the schema and the level.
-async fn confine(plane: &ControlPlane, limited: Value) -> [String; 2] {
+pub async fn confine(plane: &ControlPlane, limited: Value) -> [String; 2] {
     let schema = json!({
         "matchingPrecedence": 2, "priorityLevelConfiguration": {"name": "all"},
         "distinguisherMethod": {"type": "ByUser"},

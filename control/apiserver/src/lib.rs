@@ -1,6 +1,6 @@
 //! The Kubernetes API over the replicated store.
 //!
-//! A module imports only modules on lower lines; `tests/layering.rs` checks this.
+//! A module imports only modules on lower lines; `tests/checks` enforces this.
 //!
 //! ```text
 //! server                       assembles the parts
@@ -42,7 +42,7 @@ mod testing;
 pub use access::oidc::{Oidc, Settings as OidcSettings};
 pub use admission::PodSecurityConfig;
 pub use aggregate::FrontProxy;
-pub use endpoints::GIT_VERSION;
+pub use endpoints::{GIT_VERSION, routes};
 pub use euston_access::user::MASTERS;
 pub use euston_model::error::ApiError;
 pub use fairness::FlowControl;

@@ -7,7 +7,7 @@ use axum::Router;
 use axum::body::Body;
 use euston_access::{Action, RequestAttributes, User};
 use euston_model::error::{ApiError, Result};
-use euston_tls::HttpsClient;
+use euston_tls::{HttpsClient, TlsError};
 use http::HeaderValue;
 use http::header::USER_AGENT;
 use tokio_util::sync::CancellationToken;
@@ -21,7 +21,8 @@ use crate::admission::{
 use crate::aggregate::{self, Aggregated, FrontProxy};
 use crate::audit::AuditLog;
 use crate::bootstrap::{self, Basics};
-use crate::endpoints::{Api, Filters, MetricSources};
+use crate::endpoints::routes::{self, Port, Routes, Serving};
+use crate::endpoints::{Api, Filters};
 use crate::fairness::{self, Fairness, FlowControl};
 use crate::outbound::webhook::Caller;
 use crate::registry::Registry;
@@ -66,14 +67,14 @@ pub struct Options {
     pub cloud_load_balancers: bool,
 }
 
-/// A running API server. It opens no socket: serve its [`router`](Self::router), or call it in
+/// A running API server. It opens no socket: [`serve`](Self::serve) it on a port, or call it in
 /// process through a [`client`](Self::client).
 #[derive(Clone)]
 pub struct ApiServer {
     router: Router,
     access: Arc<Access>,
     table: Arc<Table>,
-    metric_sources: MetricSources,
+    api: Arc<Api>,
     audit: Option<Arc<AuditLog>>,
 }
 
@@ -255,7 +256,7 @@ impl ApiServer {
         Ok(ApiServer {
             table,
             access,
-            metric_sources: api.metric_sources.clone(),
+            api: api.clone(),
             audit,
             router: api.router(config.images.router()),
         })
@@ -263,10 +264,10 @@ impl ApiServer {
 
     /// Appends the metric families that `source` renders, in the Prometheus text format, to every `/metrics` response.
     pub fn add_metrics(&self, source: impl Fn() -> String + Send + 'static) {
-        self.metric_sources.lock().push(Box::new(source));
+        self.api.metric_sources.lock().push(Box::new(source));
     }
 
-    /// Whether `user` is authorized for `action`, for routes that are served beside the API. It reads only caches.
+    /// Whether `user` is authorized for `action`. It reads only caches.
     pub fn allows(&self, user: &User, action: Action<'_>) -> bool {
         self.access.may(user, &RequestAttributes::Resource(action))
     }
@@ -283,6 +284,14 @@ impl ApiServer {
             // Fails only if the runtime is shutting down.
             let _ = tokio::task::spawn_blocking(move || log.flush()).await;
         }
+    }
+
+    /// Serves the API and `routes` on `port`. Call it once.
+    ///
+    /// # Errors
+    /// If the port's certificates are unusable.
+    pub fn serve(&self, routes: Routes, port: Port) -> std::result::Result<Serving, TlsError> {
+        routes::serve(self.api.clone(), self.router(), routes, port)
     }
 
     /// The whole API. Identities are read from `euston_tls::PeerIdentity` in the

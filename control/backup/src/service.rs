@@ -1,14 +1,12 @@
 //! The routes behind `euston snapshot save` and `euston backup save`.
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{Query, State};
+use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use euston_apiserver::MASTERS;
+use euston_apiserver::routes::{Access, Flow, Route, Routes};
 use euston_machine::describe;
-use euston_management::may_everything;
-use http::{Extensions, HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use raft_store::{Backup, Store};
 use tokio::sync::mpsc;
@@ -27,15 +25,16 @@ pub const BYTES_ABOUT: &str = "euston-bytes-about";
 const CHUNKS_AHEAD: usize = 2;
 
 /// Serves the contents of `store` as of the request, to administrators and servers.
-pub fn router(store: Store, source: Source) -> Router {
-    let archives = Router::new().route(ARCHIVE_PATH, get(serve_archive));
-    let snapshots = Router::new().route(PATH, get(serve)).with_state(store);
-    snapshots.merge(archives.with_state(source))
-}
-
-fn forbidden() -> Response {
-    let why = format!("only members of {MASTERS} may read a snapshot\n");
-    (StatusCode::FORBIDDEN, why).into_response()
+pub fn routes(store: Store, source: Source) -> Routes {
+    let route = |path, action| {
+        Route::new(Method::GET, path, action, Access::MasterCertificate)
+            .flow(Flow::Long)
+            .text_errors()
+    };
+    let archive = route(ARCHIVE_PATH, "backup.save").audit_query(&["volumes"]);
+    Routes::default()
+        .mount(route(PATH, "snapshot.save"), serve.with_state(store))
+        .mount(archive, serve_archive.with_state(source))
 }
 
 #[derive(serde::Deserialize)]
@@ -48,21 +47,14 @@ struct ArchiveParams {
 async fn serve_archive(
     State(source): State<Source>,
     Query(params): Query<ArchiveParams>,
-    extensions: Extensions,
 ) -> Response {
-    if !may_everything(&extensions) {
-        return forbidden();
-    }
     match Box::pin(source.archive(params.volumes)).await {
         Ok(chunks) => Body::from_stream(chunks).into_response(),
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, describe::sentence(&error)).into_response(),
     }
 }
 
-async fn serve(State(store): State<Store>, extensions: Extensions) -> Response {
-    if !may_everything(&extensions) {
-        return forbidden();
-    }
+async fn serve(State(store): State<Store>) -> Response {
     // The snapshot must include every write acknowledged before the request.
     if let Err(error) = store.read_index().await {
         let why = format!("the store cannot be read: {error}\n");

@@ -1,5 +1,4 @@
-//! What the routes behind the management commands share: access control, responses, and requests from one machine to
-//! another.
+//! What the routes behind the management commands share: responses, and requests from one machine to another.
 
 // The interface is for this workspace, and is not covered by the compatibility promise.
 #![doc(hidden)]
@@ -8,25 +7,22 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use axum::Json;
 use axum::body::Body;
-use axum::extract::Request;
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use axum::{Json, Router};
 use bytes::Bytes;
-use euston_apiserver::MASTERS;
+use euston_apiserver::ApiError;
+use euston_apiserver::routes::Caller;
 use euston_machine::describe;
-use euston_tls::{HttpsClient, PeerIdentity, SendError};
-use futures::StreamExt;
+use euston_tls::{HttpsClient, SendError};
 use futures::future::BoxFuture;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
-use http::request::Parts;
+use futures::{StreamExt, TryStreamExt};
+use http::header::CONTENT_TYPE;
 use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use tower::ServiceExt;
+use serde_json::json;
 
 /// A server reports a few certificates or keys; `euston dev` has one more certificate per node.
 const REPORT_BYTES_MAX: usize = 1 << 20;
@@ -35,8 +31,6 @@ const REPORT_BYTES_MAX: usize = 1 << 20;
 pub const RESTART_WAIT: Duration = Duration::from_secs(10);
 const RESTART_POLL: Duration = Duration::from_millis(100);
 
-const REVIEWS: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
-const REVIEW_BYTES_MAX: usize = 64 << 10;
 /// Between the line breaks that keep a load balancer from closing the connection of a long operation.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
@@ -48,44 +42,17 @@ pub enum Reply<T> {
     Failed(String),
 }
 
-/// Has the Kubernetes API `api` review a request's resource attributes with the credentials of `caller`.
-///
-/// # Errors
-/// The API's response if the caller is not authenticated.
-pub async fn is_allowed(
-    api: &Router,
-    caller: &Parts,
-    attributes: &Value,
-) -> Result<bool, Response> {
-    let review = json!({
-        "apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview",
-        "spec": {"resourceAttributes": attributes},
-    });
-    let request = Request::post(REVIEWS).header(CONTENT_TYPE, "application/json");
-    let request = request.body(Body::from(review.to_string()));
-    let mut request =
-        request.map_err(|error| failure(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()))?;
-    for (name, value) in &caller.headers {
-        if [AUTHORIZATION, USER_AGENT].contains(name) || name.as_str().starts_with("impersonate-") {
-            request.headers_mut().append(name, value.clone());
-        }
-    }
-    if let Some(peer) = caller.extensions.get::<PeerIdentity>() {
-        request.extensions_mut().insert(peer.clone());
-    }
-    let Ok(response) = api.clone().oneshot(request).await;
-    if !response.status().is_success() {
-        return Err(response);
-    }
-    let body = axum::body::to_bytes(response.into_body(), REVIEW_BYTES_MAX).await;
-    let review: Value = serde_json::from_slice(&body.unwrap_or_default()).unwrap_or_default();
-    Ok(review["status"]["allowed"] == true)
-}
-
-/// Runs an operation to its end, also if the client leaves, and streams its [`Reply`].
+/// Runs an operation to its end, also if the client leaves, and streams its [`Reply`]. The audit event shows its result.
 pub fn stream_reply<T: Serialize + Send + 'static>(
+    caller: Caller,
     operation: BoxFuture<'static, anyhow::Result<T>>,
 ) -> Response {
+    let operation = async move {
+        let joined = tokio::spawn(operation).await;
+        let result = joined.unwrap_or_else(|panic| Err(panic.into()));
+        caller.report(result.is_ok());
+        result
+    };
     let chunks = futures::stream::unfold(Some(tokio::spawn(operation)), |task| async move {
         let mut task = task?;
         let Ok(joined) = tokio::time::timeout(KEEP_ALIVE, &mut task).await else {
@@ -101,16 +68,22 @@ pub fn stream_reply<T: Serialize + Send + 'static>(
     ([(CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-/// Middleware that admits only administrators and servers.
-pub async fn only_masters(request: Request, next: Next) -> Response {
-    let caller = request.extensions().get::<PeerIdentity>();
-    if caller.is_some_and(|caller| caller.organizations.iter().any(|group| group == MASTERS)) {
-        return next.run(request).await;
-    }
-    let why = format!(
-        "managing certificates and keys requires a client certificate of the group {MASTERS}"
-    );
-    failure(StatusCode::FORBIDDEN, &why)
+/// Passes on another server's [`Reply`]. The audit event shows its result.
+pub fn relay_reply(caller: Caller, response: Response) -> Response {
+    const DONE: &[u8] = br#"{"done""#;
+    let mut start = Vec::<u8>::new();
+    let observe = move |chunk: &Bytes| {
+        start.extend(
+            chunk
+                .trim_ascii_start()
+                .iter()
+                .take(DONE.len() - start.len()),
+        );
+        if start.len() == DONE.len() {
+            caller.report(start == DONE);
+        }
+    };
+    response.map(|body| Body::from_stream(body.into_data_stream().inspect_ok(observe)))
 }
 
 pub fn respond<T: serde::Serialize>(result: anyhow::Result<T>) -> Response {
@@ -128,6 +101,12 @@ pub fn failure(code: StatusCode, message: &str) -> Response {
         "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code.as_u16(), "message": message,
     });
     (code, Json(status)).into_response()
+}
+
+/// The response for an error of the API server, such as a missing right.
+pub fn api_failure(error: ApiError) -> Response {
+    let code = StatusCode::from_u16(error.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    (code, Json(error.status())).into_response()
 }
 
 /// Repeats a [`query`] until `deadline` while its connection fails.
@@ -170,10 +149,4 @@ pub async fn query<T: DeserializeOwned>(
     };
     let outcome = tokio::time::timeout(limit, exchange).await;
     outcome.map_err(|_| anyhow::anyhow!("no response within {limit:?}"))?
-}
-
-/// Whether a request has a certificate with full rights: an administrator's or a server's.
-pub fn may_everything(extensions: &http::Extensions) -> bool {
-    let caller = extensions.get::<PeerIdentity>();
-    caller.is_some_and(|caller| caller.organizations.iter().any(|o| o == MASTERS))
 }

@@ -5,6 +5,7 @@
 //! | [`server`] | A member of a cluster: joining, its store and peers, its node's process, backups and retirement |
 //! | `plane` | What `euston server` and `euston dev` share: the API's port, and the components that run on the leader |
 //! | [`certificate`], [`encryption`], [`acme`] | Certificates and keys, and their routes |
+//! | `library_routes` | The routes for joining, members, heartbeats, compiled code and image blobs |
 
 // The interface is for this workspace, and is not covered by the compatibility promise.
 #![doc(hidden)]
@@ -12,6 +13,7 @@
 pub mod acme;
 pub mod certificate;
 pub mod encryption;
+mod library_routes;
 mod plane;
 pub mod server;
 

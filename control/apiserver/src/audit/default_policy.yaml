@@ -7,6 +7,16 @@ rules:
   - level: Metadata
     resources:
       - resources: [secrets, serviceaccounts/token, pods/exec, pods/attach, pods/portforward, "*/proxy"]
+  # Every download of data, and every operation on the cluster.
+  - level: Metadata
+    verbs: [get]
+    resources:
+      - resources: [persistentvolumeclaims/files]
+      - {group: data.euston.dev, resources: [databases/data]}
+      - {group: eventing.knative.dev, resources: [brokers/events, triggers/deadletters]}
+      - {group: sources.knative.dev, resources: [pingsources/deadletters]}
+  - level: Metadata
+    nonResourceURLs: [/euston/v1/*]
   # Probes and discovery.
   - level: None
     verbs: [get, head]

@@ -64,6 +64,11 @@ impl AuditLog {
         Some(Arc::new(record))
     }
 
+    /// Whether the policy's rule for a request selects its resource by name.
+    pub(crate) fn names(&self, user: &User, asked: &RequestAttributes<'_>) -> bool {
+        self.policy.names(user, asked)
+    }
+
     /// Blocks until the buffered events are written, for a few seconds at most.
     pub(crate) fn flush(&self) {
         self.writer.flush();

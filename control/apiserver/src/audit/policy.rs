@@ -2,7 +2,7 @@
 
 use euston_access::{Action, RequestAttributes, User};
 use euston_api::field::{ErrorList, Path};
-use euston_api::names;
+use euston_api::{keyvalue, names};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -105,7 +105,7 @@ pub(crate) struct Decision {
     pub(super) level: Level,
     pub(super) omit_stages: Vec<Stage>,
     pub(super) omit_managed_fields: bool,
-    /// The request carries credentials, which must not reach the log.
+    /// The request carries credentials or data, which must not reach the log.
     pub(super) confidential: bool,
 }
 
@@ -132,6 +132,15 @@ impl Policy {
         }
     }
 
+    /// Whether the first matching rule selects the request's resource by name.
+    pub(super) fn names(&self, user: &User, asked: &RequestAttributes<'_>) -> bool {
+        let RequestAttributes::Resource(action) = asked else {
+            return false;
+        };
+        let rule = self.0.rules.iter().find(|rule| rule.matches(user, asked));
+        rule.is_some_and(|rule| rule.names(action))
+    }
+
     /// Applies the first matching rule. `None` if the request is not recorded.
     pub(crate) fn decide(&self, user: &User, asked: &RequestAttributes<'_>) -> Option<Decision> {
         let policy = &self.0;
@@ -146,9 +155,16 @@ impl Policy {
             omit_managed_fields: rule
                 .omit_managed_fields
                 .unwrap_or(policy.omit_managed_fields),
-            confidential,
+            confidential: confidential || is_bucket_data(asked),
         })
     }
+}
+
+/// Whether the request's query and error messages can quote the keys and values of a bucket.
+pub(super) fn is_bucket_data(asked: &RequestAttributes<'_>) -> bool {
+    let data = (keyvalue::GROUP, keyvalue::BUCKETS, keyvalue::DATA);
+    matches!(asked, RequestAttributes::Resource(action)
+        if (action.group, action.resource, action.subresource) == data)
 }
 
 impl Document {

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::policy::{Decision, Level, Stage};
+use super::policy::{Decision, Level, Stage, is_bucket_data};
 use super::writer::Writer;
 
 /// Limits on text that clients control, in bytes. The rest is cut off.
@@ -78,6 +78,8 @@ struct Event {
 impl Record {
     /// The annotation with the authorizer's decision: `allow` or `forbid`.
     pub(crate) const DECISION: &str = "authorization.k8s.io/decision";
+    /// The annotation with the reason for it.
+    pub(crate) const REASON: &str = "authorization.k8s.io/reason";
 
     pub(super) fn start(
         writer: Arc<Writer>,
@@ -115,7 +117,10 @@ impl Record {
         let peer = request.extensions.get::<ConnectInfo<SocketAddr>>();
         source_ips.extend(peer.map(|peer| peer.0.ip().to_canonical()));
         source_ips.dedup();
-        let uri = request.uri.path_and_query().map_or("/", |uri| uri.as_str());
+        let uri = match is_bucket_data(asked) {
+            true => request.uri.path(),
+            false => request.uri.path_and_query().map_or("/", |uri| uri.as_str()),
+        };
         let event = Event {
             kind: "Event",
             api_version: "audit.k8s.io/v1",
@@ -163,7 +168,12 @@ impl Record {
         }
     }
 
-    pub(super) fn annotate(&self, key: &str, value: String) {
+    /// Names an object that is not a resource, such as a member.
+    pub(crate) fn annotate_object(&self, name: &str) {
+        self.annotate("euston.dev/object", cut(name, TEXT_BYTES_MAX));
+    }
+
+    pub(crate) fn annotate(&self, key: &str, value: String) {
         let annotations = &mut self.event.lock().annotations;
         annotations.remove(key);
         let used: usize = annotations.iter().map(|(k, v)| k.len() + v.len()).sum();
@@ -220,6 +230,14 @@ impl Record {
             });
         if long_running {
             self.emit(Stage::ResponseStarted);
+        }
+    }
+
+    /// Marks the response as a failure, and keeps the status code that was sent.
+    pub(crate) fn set_failure(&self, message: &'static str) {
+        if let Some(status) = &mut self.event.lock().response_status {
+            status.status = Some("Failure".to_owned());
+            status.message.get_or_insert_with(|| message.to_owned());
         }
     }
 

@@ -21,7 +21,9 @@ use crate::audit::{self, Record};
 use crate::fairness;
 
 /// A request may wait for this part of its timeout, as in Kubernetes.
-const WAIT_DIVISOR: u32 = 4;
+pub(super) const WAIT_DIVISOR: u32 = 4;
+/// For the response to invalid credentials.
+pub(super) const UNAUTHENTICATED_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The user of an admitted request.
 #[derive(Clone, Copy)]
@@ -76,7 +78,9 @@ impl Api {
             Ok(user) => user,
             Err(error) => {
                 if let Some(fairness) = &self.fairness {
-                    fairness.delay_unauthenticated(Duration::from_secs(1)).await;
+                    fairness
+                        .delay_unauthenticated(UNAUTHENTICATED_DELAY_MAX)
+                        .await;
                 }
                 return failure(error);
             }
@@ -88,6 +92,7 @@ impl Api {
             asked: info.asked(parts),
             is_internal: fairness::is_component(&user)
                 && parts.extensions.get::<Arc<User>>().is_some(),
+            has_budget: true,
             objects: (!info.is_connection()).then(|| self.objects_read(info)),
             wait_max: timeout.unwrap_or(REQUEST_TIMEOUT) / WAIT_DIVISOR,
         };
@@ -137,9 +142,7 @@ impl Api {
         let result = self.access.authorize(user, asked);
         let decision = if result.is_ok() { "allow" } else { "forbid" };
         audit::annotate(Record::DECISION, || decision.to_owned());
-        audit::annotate("authorization.k8s.io/reason", || {
-            self.access.decide(user, asked).reason
-        });
+        audit::annotate(Record::REASON, || self.access.decide(user, asked).reason);
         result
     }
 }

@@ -179,7 +179,7 @@ fn series_labels(kind: &Kind, request: RequestLabels) -> [(&str, &str); 7] {
 }
 
 /// `None` if no request of the series was timed.
-fn histogram(labels: &[(&str, &str)], series: &Series) -> Option<Metric> {
+pub(super) fn histogram(labels: &[(&str, &str)], series: &Series) -> Option<Metric> {
     let total: u64 = series.durations.iter().sum();
     if total == 0 {
         return None;
@@ -205,7 +205,7 @@ fn gauge(labels: &[(&str, &str)], value: f64) -> Metric {
     metric
 }
 
-fn labelled(labels: &[(&str, &str)]) -> Metric {
+pub(super) fn labelled(labels: &[(&str, &str)]) -> Metric {
     let mut metric = Metric::new();
     for (name, value) in labels {
         let mut pair = LabelPair::new();
@@ -216,7 +216,12 @@ fn labelled(labels: &[(&str, &str)]) -> Metric {
     metric
 }
 
-fn family(name: &str, form: MetricType, help: &str, metrics: Vec<Metric>) -> MetricFamily {
+pub(super) fn family(
+    name: &str,
+    form: MetricType,
+    help: &str,
+    metrics: Vec<Metric>,
+) -> MetricFamily {
     let mut family = MetricFamily::new();
     family.set_name(name.to_owned());
     family.set_field_type(form);

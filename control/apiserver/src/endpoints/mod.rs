@@ -6,6 +6,7 @@
 //! verbs          list, watch, create, update, patch, apply, delete
 //! subresources   scale, binding, eviction, log, exec, proxy, token, bucket data
 //! bucket_batch   a node's batches of bucket calls
+//! routes         the routes of other crates, behind the same filters
 //! codec          content negotiation, request bodies and response formats
 //! discovery      discovery and OpenAPI documents
 //! ```
@@ -26,6 +27,7 @@ mod keys;
 mod metrics;
 mod request;
 mod request_info;
+pub mod routes;
 mod serve;
 mod subresources;
 pub(crate) mod usage;

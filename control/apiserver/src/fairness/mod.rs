@@ -77,6 +77,8 @@ pub(crate) struct Request<'a> {
     pub(crate) asked: RequestAttributes<'a>,
     /// It comes from a controller or the scheduler in this process. Those limit their own concurrency, and are exempt.
     pub(crate) is_internal: bool,
+    /// It counts towards its tenant's CPU budget.
+    pub(crate) has_budget: bool,
     /// The number of objects that it reads. `None` if it takes no seat, because it lasts as long as the client wants.
     pub(crate) objects: Option<u64>,
     pub(crate) wait_max: Duration,
@@ -170,7 +172,10 @@ impl Ticket<'_> {
     pub(crate) async fn admit(&mut self, request: &Request<'_>) -> Result<()> {
         let (fairness, schema) = (self.fairness, self.schema.clone());
         let (hasher, metrics) = (&fairness.hasher, &schema.metrics);
-        if let Some(tenant) = tenant(request.user).filter(|_| !self.is_exempt()) {
+        if request.has_budget
+            && !self.is_exempt()
+            && let Some(tenant) = tenant(request.user)
+        {
             let key = (hasher.hash_one(tenant), hasher.hash_one(&schema.name));
             let (known, delayed) = (request.user.name != ANONYMOUS, || metrics.delayed.inc());
             self.meter = Meter::start(&fairness.pacer, key, known, request.wait_max, delayed).await;

@@ -17,4 +17,4 @@ pub(crate) use operations::point_to;
 pub use operations::{Outcome, Transfers};
 pub(crate) use placement::PlacementInputs;
 pub(crate) use pods::{has_controller, has_ended, node_of, reschedule, using};
-pub use service::{Reply, claim_path, router};
+pub use service::{Reply, claim_path, routes};

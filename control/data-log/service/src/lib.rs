@@ -21,4 +21,4 @@ pub mod protocol;
 mod service;
 
 pub use catalog::ApiCatalog;
-pub use service::router;
+pub use service::routes;

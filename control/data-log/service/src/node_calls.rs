@@ -3,18 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::{Request, State};
+use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
-use axum::routing::post;
-use euston_access::user::{NODE_PREFIX, NODES};
+use euston_apiserver::routes::{Access, Caller, Flow, Route, Routes};
 use euston_data::log::{self, CALL_TIMEOUT, Reply};
 use euston_data::{DataLog, Error, Name};
 use euston_data_log::Service;
-use euston_management::failure;
-use euston_tls::PeerIdentity;
-use http::StatusCode;
 use http::header::CONTENT_TYPE;
+use http::{Method, StatusCode};
 use prost::Message;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -24,24 +21,24 @@ const CALLS_MAX: usize = 256;
 const SLOT_WAIT: Duration = Duration::from_secs(1);
 
 /// The route of [`euston_data::log`].
-pub fn router(service: Service) -> Router {
+pub fn routes(service: Service) -> Routes {
     let slots = Arc::new(Semaphore::new(CALLS_MAX));
-    Router::new().route(log::PATH, post(serve).with_state((service, slots)))
+    let route = Route::new(
+        Method::POST,
+        log::PATH,
+        "database.call",
+        Access::NodeCertificate,
+    );
+    let route = route.flow(Flow::Exempt).routine();
+    Routes::default().mount(route, serve.with_state((service, slots)))
 }
 
 async fn serve(
     State((service, slots)): State<(Service, Arc<Semaphore>)>,
+    caller: Caller,
     request: Request,
 ) -> Response {
-    let peer = request.extensions().get::<PeerIdentity>();
-    let peer = peer.filter(|peer| peer.organizations.iter().any(|group| group == NODES));
-    let Some(node) = peer.and_then(|peer| peer.common_name.strip_prefix(NODE_PREFIX)) else {
-        return failure(
-            StatusCode::FORBIDDEN,
-            "this route needs a node's certificate",
-        );
-    };
-    let log = service.for_node(node);
+    let log = service.for_node(caller.user().node().unwrap_or_default());
     let result = Box::pin(call(&*log, &slots, request)).await;
     let status = match &result {
         // This makes the node move all its connections to another server.

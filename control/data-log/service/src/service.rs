@@ -1,15 +1,16 @@
-//! The routes behind `euston db`. Callers are authenticated and authorized by the Kubernetes API.
+//! The routes behind `euston db`.
 
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, Request, State};
+use axum::extract::{Query, State};
+use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use euston_apiserver::ApiServer;
+use euston_apiserver::routes::{Access, Caller, Flow, Right, Route, Routes};
 use euston_client::Api;
 use euston_data::execute::{self, MESSAGE_BYTES_MAX};
 use euston_data::names::{DATA, DATABASES as RESOURCE, GROUP};
@@ -17,14 +18,12 @@ use euston_data::{Error, Kind, Name};
 use euston_data_log::{Service, Summary};
 use euston_kinds::data::Database;
 use euston_machine::describe;
-use euston_management::{failure, is_allowed, stream_reply};
+use euston_management::{api_failure, failure, stream_reply};
 use euston_tls::HttpsClient;
 use futures::{StreamExt, TryStreamExt};
-use http::StatusCode;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use http::request::Parts;
+use http::{Method, StatusCode};
 use serde::Deserialize;
-use serde_json::json;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::catalog::{api_client, call};
@@ -41,8 +40,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 static OPERATIONS: Semaphore = Semaphore::const_new(OPERATIONS_MAX);
 
 #[derive(Clone)]
-struct Routes {
-    api: Router,
+struct Databases {
     client: kube::Client,
     service: Service,
     nodes: HttpsClient,
@@ -64,18 +62,39 @@ struct ImportOptions {
 }
 
 /// `nodes` is the server's client of the nodes' API.
-pub fn router(api: &ApiServer, service: Service, nodes: HttpsClient) -> Router {
-    let base = format!("{DATABASES}/{{namespace}}/{{name}}");
-    Router::new()
-        .route(DATABASES, get(availability))
-        .route(&format!("{base}/execute"), post(execute))
-        .route(&format!("{base}/file"), get(export).put(import))
-        .with_state(Routes {
-            api: api.router(),
-            client: api_client(api),
-            service,
-            nodes,
-        })
+pub fn routes(api: &ApiServer, service: Service, nodes: HttpsClient) -> Routes {
+    let databases = Databases {
+        client: api_client(api),
+        service,
+        nodes,
+    };
+    let content = |method, part, action, verb| {
+        let path = format!("{DATABASES}/{{namespace}}/{{name}}/{part}");
+        let right = Right::new(verb, GROUP, RESOURCE).subresource(DATA);
+        Route::new(method, path, action, Access::Right(right))
+            .flow(Flow::Long)
+            .audit_query(&["create", "replace", "size"])
+    };
+    let status = Route::new(
+        Method::GET,
+        DATABASES,
+        "database.availability",
+        Access::Authenticated,
+    );
+    Routes::default()
+        .mount(status, availability.with_state(databases.clone()))
+        .mount(
+            content(Method::POST, "execute", "database.execute", "create"),
+            execute.with_state(databases.clone()),
+        )
+        .mount(
+            content(Method::GET, "file", "database.export", "get"),
+            export.with_state(databases.clone()),
+        )
+        .mount(
+            content(Method::PUT, "file", "database.import", "update"),
+            import.with_state(databases),
+        )
 }
 
 /// Clients take 404 to mean that the server lacks the route.
@@ -90,50 +109,28 @@ fn refused(error: Error) -> Response {
     )
 }
 
-impl Routes {
-    async fn require(
-        &self,
-        caller: &Parts,
-        name: &Name,
-        verb: &str,
-        subresource: &str,
-    ) -> Result<(), Response> {
-        let attributes = json!({
-            "verb": verb, "group": GROUP, "resource": RESOURCE, "subresource": subresource,
-            "namespace": name.namespace(), "name": name.name(),
-        });
-        if is_allowed(&self.api, caller, &attributes).await? {
-            return Ok(());
-        }
-        let resource = format!("{RESOURCE}/{subresource}");
-        Err(refused(Error::Forbidden(format!(
-            "this requires the right to {verb} {} in the namespace {:?}",
-            resource.trim_end_matches('/'),
-            name.namespace()
-        ))))
-    }
-
-    /// Authorizes `verb` on the content of a SQLite database. With `may_create`, the database need not exist.
+impl Databases {
+    /// Finds the request's SQLite database. With `may_create`, it need not exist.
     async fn begin(
         &self,
-        caller: &Parts,
-        (namespace, name): (String, String),
-        verb: &str,
+        caller: &Caller,
         may_create: bool,
     ) -> Result<(Name, Option<Summary>, SemaphorePermit<'static>), Response> {
-        let name = Name::new(&namespace, &name);
+        let name = Name::new(caller.namespace(), caller.name());
         let name = name.map_err(|error| failure(StatusCode::BAD_REQUEST, &error.to_string()))?;
-        self.require(caller, &name, verb, DATA).await?;
         let permit = OPERATIONS.try_acquire().map_err(|_| {
             let why = "this server has too many database operations in progress";
             failure(StatusCode::TOO_MANY_REQUESTS, why)
         })?;
         self.service.check_enabled().await.map_err(refused)?;
-        let api: Api<Database> = Api::namespaced(self.client.clone(), &namespace);
+        let api: Api<Database> = Api::namespaced(self.client.clone(), name.namespace());
         let object = call(api.get_opt(name.name())).await.map_err(refused)?;
         let summary = self.service.get(&name).await.map_err(refused)?;
         if object.is_none() && summary.is_none() && may_create {
-            self.require(caller, &name, "create", "").await?;
+            let create = Right::new("create", GROUP, RESOURCE);
+            caller
+                .require(create, name.namespace(), name.name())
+                .map_err(api_failure)?;
         } else {
             check_usable(&name, object.as_ref(), summary.as_ref()).map_err(refused)?;
         }
@@ -166,15 +163,8 @@ fn check_usable(
 }
 
 /// For every authenticated user, because the answer decides how `euston deploy` works.
-async fn availability(
-    State(routes): State<Routes>,
-    request: Request,
-) -> Result<Response, Response> {
-    let (caller, _) = request.into_parts();
-    // The review fails for an anonymous caller, whatever it asks.
-    let anything = json!({"verb": "list", "group": GROUP, "resource": RESOURCE});
-    is_allowed(&routes.api, &caller, &anything).await?;
-    let disabled = match routes.service.check_enabled().await {
+async fn availability(State(databases): State<Databases>) -> Result<Response, Response> {
+    let disabled = match databases.service.check_enabled().await {
         Ok(()) => None,
         Err(Error::Disabled(why)) => Some(why),
         Err(error) => {
@@ -188,13 +178,12 @@ async fn availability(
 }
 
 async fn execute(
-    State(routes): State<Routes>,
-    Path(key): Path<(String, String)>,
+    State(databases): State<Databases>,
+    caller: Caller,
     Query(options): Query<ExecuteOptions>,
-    request: Request,
+    body: Body,
 ) -> Result<Response, Response> {
-    let (caller, body) = request.into_parts();
-    let (name, _, permit) = routes.begin(&caller, key, "create", options.create).await?;
+    let (name, _, permit) = databases.begin(&caller, options.create).await?;
     let read = async {
         let body =
             tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, MESSAGE_BYTES_MAX))
@@ -205,26 +194,24 @@ async fn execute(
     let body = read.await.context("cannot read the statements");
     let body =
         body.map_err(|error| failure(StatusCode::BAD_REQUEST, &describe::sentence(&error)))?;
-    Ok(stream_reply(Box::pin(async move {
-        let _permit = permit;
-        forward::execute(
-            (&routes.service, &routes.client, &routes.nodes),
-            &name,
-            body,
-        )
-        .await
-    })))
+    Ok(stream_reply(
+        caller,
+        Box::pin(async move {
+            let _permit = permit;
+            forward::execute(
+                (&databases.service, &databases.client, &databases.nodes),
+                &name,
+                body,
+            )
+            .await
+        }),
+    ))
 }
 
-async fn export(
-    State(routes): State<Routes>,
-    Path(key): Path<(String, String)>,
-    request: Request,
-) -> Result<Response, Response> {
-    let (caller, _) = request.into_parts();
-    let (name, summary, permit) = routes.begin(&caller, key, "get", false).await?;
+async fn export(State(databases): State<Databases>, caller: Caller) -> Result<Response, Response> {
+    let (name, summary, permit) = databases.begin(&caller, false).await?;
     let (size, chunks) = match summary {
-        Some(_) => routes.service.export(&name).await.map_err(refused)?,
+        Some(_) => databases.service.export(&name).await.map_err(refused)?,
         // It was never opened. SQLite reads an empty file as an empty database.
         None => (0, futures::stream::empty().boxed()),
     };
@@ -250,29 +237,31 @@ async fn export(
 }
 
 async fn import(
-    State(routes): State<Routes>,
-    Path(key): Path<(String, String)>,
+    State(databases): State<Databases>,
+    caller: Caller,
     options: Result<Query<ImportOptions>, QueryRejection>,
-    request: Request,
+    body: Body,
 ) -> Result<Response, Response> {
-    let (caller, body) = request.into_parts();
-    let (name, summary, permit) = routes.begin(&caller, key, "update", true).await?;
+    let (name, summary, permit) = databases.begin(&caller, true).await?;
     let Query(options) = options.map_err(IntoResponse::into_response)?;
     let interrupted = |error| Error::Invalid(format!("the upload was interrupted: {error}"));
     let chunks = body.into_data_stream().map_err(interrupted);
-    Ok(stream_reply(Box::pin(async move {
-        let _permit = permit;
-        let present = summary.map_or(0, |summary| summary.size);
-        ensure!(
-            present == 0 || options.replace,
-            "it holds {}; use --replace to overwrite that",
-            describe::size(present)
-        );
-        routes
-            .service
-            .import(&name, options.replace, options.size, chunks.boxed())
-            .await?;
-        tracing::info!(database = %name, bytes = options.size, "imported a database");
-        Ok(())
-    })))
+    Ok(stream_reply(
+        caller,
+        Box::pin(async move {
+            let _permit = permit;
+            let present = summary.map_or(0, |summary| summary.size);
+            ensure!(
+                present == 0 || options.replace,
+                "it holds {}; use --replace to overwrite that",
+                describe::size(present)
+            );
+            databases
+                .service
+                .import(&name, options.replace, options.size, chunks.boxed())
+                .await?;
+            tracing::info!(database = %name, bytes = options.size, "imported a database");
+            Ok(())
+        }),
+    ))
 }

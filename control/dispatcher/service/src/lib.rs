@@ -8,11 +8,10 @@
 // The interface is for this workspace, and is not covered by the compatibility promise.
 #![doc(hidden)]
 
-mod access;
 mod dispatching;
 mod operation;
 pub mod protocol;
 mod service;
 
 pub use dispatching::Events;
-pub use service::router;
+pub use service::routes;

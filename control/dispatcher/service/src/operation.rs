@@ -8,6 +8,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use euston_apiserver::routes::Caller;
 use euston_dispatcher::Dispatcher;
 use euston_events::config::{Name, SubscriptionKey};
 use euston_events::{Event, Refusal, RefusalKind};
@@ -43,7 +44,11 @@ impl Operation {
         !matches!(self, Self::Replay(..) | Self::Delete(..))
     }
 
-    pub(crate) async fn run(&self, dispatcher: Dispatcher) -> Result<Response, Refusal> {
+    pub(crate) async fn run(
+        &self,
+        caller: &Caller,
+        dispatcher: Dispatcher,
+    ) -> Result<Response, Refusal> {
         match self {
             Self::Send(broker, event) => {
                 dispatcher.publish(broker, event.clone()).await?;
@@ -62,13 +67,16 @@ impl Operation {
                 let permit = acquire(&DEAD_LETTER_OPERATIONS)?;
                 let (key, limit, is_replay) =
                     (key.clone(), *limit, matches!(self, Self::Replay(..)));
-                Ok(stream_reply(Box::pin(async move {
-                    let _permit = permit;
-                    Ok(match is_replay {
-                        true => dispatcher.replay(&key, limit).await?,
-                        false => dispatcher.purge(&key, limit).await?,
-                    })
-                })))
+                Ok(stream_reply(
+                    caller.clone(),
+                    Box::pin(async move {
+                        let _permit = permit;
+                        Ok(match is_replay {
+                            true => dispatcher.replay(&key, limit).await?,
+                            false => dispatcher.purge(&key, limit).await?,
+                        })
+                    }),
+                ))
             }
         }
     }

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::{Path, Query, Request, State};
+use axum::extract::{Query, Request, State};
+use axum::handler::Handler;
 use axum::response::Response;
-use axum::routing::{get, post};
 use bytes::Bytes;
+use euston_apiserver::routes::{Access, Caller, Flow, Right, Route, Routes};
 use euston_dispatcher::Dispatcher;
 use euston_events::config::{Kind, Name, SubscriptionKey};
 use euston_events::{Event, MESSAGE_BYTES_MAX, Refusal, RefusalKind};
 use euston_heartbeat::Group;
-use euston_management::failure;
+use euston_management::{failure, relay_reply};
 use euston_tls::HttpsClient;
 use http::request::Parts;
 use http::{Method, StatusCode};
@@ -23,7 +23,6 @@ use serde::Deserialize;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::access::{Access, Right};
 use crate::operation::{Operation, refused};
 use crate::protocol::{LIST_MAX, resource};
 
@@ -42,8 +41,7 @@ const EVENT_BYTES_MIN: usize = 32 << 10;
 /// Of the events in progress on this server.
 static EVENT_BYTES: Semaphore = Semaphore::const_new(128 << 20);
 
-struct Routes {
-    access: Access,
+struct Service {
     dispatcher: watch::Receiver<Option<Dispatcher>>,
     group: Arc<dyn Group>,
     peers: HttpsClient,
@@ -56,50 +54,54 @@ struct Options {
 }
 
 /// `dispatcher` is this server's, while it has one. `peers` is its client of the other servers.
-pub fn router(
-    api: Router,
+pub fn routes(
     dispatcher: watch::Receiver<Option<Dispatcher>>,
     group: Arc<dyn Group>,
     peers: HttpsClient,
-) -> Router {
-    let events = "/euston/v1/brokers/{namespace}/{name}/events";
-    let mut router = Router::new().route(events, post(send).get(tail));
-    for kind in [Kind::Trigger, Kind::PingSource] {
-        let (_, resource) = resource(kind);
-        let path = format!("/euston/v1/{resource}/{{namespace}}/{{name}}/deadletters");
-        let handler = move |State(routes), Path(name), request: Request| {
-            Box::pin(dead_letters(routes, kind, name, request))
-        };
-        router = router
-            .route(&path, get(handler).delete(handler))
-            .route(&format!("{path}/replay"), post(handler));
-    }
-    router.with_state(Arc::new(Routes {
-        access: Access::new(api),
+) -> Routes {
+    let service = Arc::new(Service {
         dispatcher,
         group,
         peers,
-    }))
+    });
+    let events = |method, action, verb| {
+        let (group, _) = resource(Kind::Trigger);
+        let right = Right::new(verb, group, "brokers").subresource("events");
+        let path = "/euston/v1/brokers/{namespace}/{name}/events";
+        Route::new(method, path, action, Access::Right(right))
+    };
+    let publishing = events(Method::POST, "event.send", "create").flow(Flow::Traffic);
+    let tailing = events(Method::GET, "event.tail", "get").flow(Flow::Long);
+    let mut routes = Routes::default()
+        .mount(publishing.routine(), send.with_state(service.clone()))
+        .mount(tailing, tail.with_state(service.clone()));
+    for kind in [Kind::Trigger, Kind::PingSource] {
+        let (group, resource) = resource(kind);
+        for (method, suffix, action, verb) in [
+            (Method::GET, "", "dead-letters.list", "get"),
+            (Method::POST, "/replay", "dead-letters.replay", "update"),
+            (Method::DELETE, "", "dead-letters.delete", "delete"),
+        ] {
+            let path = format!("/euston/v1/{resource}/{{namespace}}/{{name}}/deadletters{suffix}");
+            let right = Right::new(verb, group, resource).subresource("deadletters");
+            let route = Route::new(method, path, action, Access::Right(right));
+            let route = route.flow(Flow::Long).audit_query(&["limit"]);
+            routes = routes.mount(route, dead_letters.with_state((service.clone(), kind)));
+        }
+    }
+    routes
 }
 
-fn broker_right(verb: &'static str, name: &Name) -> Right {
-    let (group, _) = resource(Kind::Trigger);
-    Right {
-        verb,
-        group,
-        resource: "brokers",
-        subresource: "events",
-        name: name.clone(),
+fn object(caller: &Caller) -> Name {
+    Name {
+        namespace: caller.namespace().to_owned(),
+        name: caller.name().to_owned(),
     }
 }
 
-async fn send(
-    State(routes): State<Arc<Routes>>,
-    Path((namespace, name)): Path<(String, String)>,
-    request: Request,
-) -> Response {
-    let ((caller, mut body), broker) = (request.into_parts(), Name { namespace, name });
-    match try_send(&routes, &caller, broker, &mut body).await {
+async fn send(State(service): State<Arc<Service>>, caller: Caller, request: Request) -> Response {
+    let (head, mut body) = request.into_parts();
+    match try_send(&service, &caller, &head, &mut body).await {
         Ok(response) => response,
         Err(refusal) => {
             // An unread body resets an HTTP/2 stream, and curl 7.88 then loses the response.
@@ -111,24 +113,23 @@ async fn send(
 }
 
 async fn try_send(
-    routes: &Routes,
-    caller: &Parts,
-    broker: Name,
+    service: &Service,
+    caller: &Caller,
+    head: &Parts,
     body: &mut Body,
 ) -> Result<Response, Response> {
-    let right = broker_right("create", &broker);
-    routes.access.require(caller, right).await?;
     let length = body.size_hint().upper().unwrap_or(u64::MAX);
     let weight = length.clamp(EVENT_BYTES_MIN as u64, MESSAGE_BYTES_MAX as u64);
     let permit = EVENT_BYTES.try_acquire_many(u32::try_from(weight).unwrap_or(u32::MAX));
     let busy = "this server has too many events in progress";
     let _permit = permit.map_err(|_| refused(&RefusalKind::Full.because(busy)))?;
-    let event = read_event(caller, body).await;
+    let event = read_event(head, body).await;
     let event = event.map_err(|refusal| refused(&refusal))?;
-    Ok(routes.serve(caller, Operation::Send(broker, event)).await)
+    let operation = Operation::Send(object(caller), event);
+    Ok(service.serve(caller, head, operation).await)
 }
 
-async fn read_event(caller: &Parts, body: &mut Body) -> Result<Event, Refusal> {
+async fn read_event(head: &Parts, body: &mut Body) -> Result<Event, Refusal> {
     let body = match timeout(TIMEOUT, Limited::new(body, MESSAGE_BYTES_MAX).collect()).await {
         Ok(Ok(body)) => body.to_bytes(),
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
@@ -137,69 +138,53 @@ async fn read_event(caller: &Parts, body: &mut Body) -> Result<Event, Refusal> {
         }
         _ => return Err(RefusalKind::Invalid.because("the request's body is incomplete")),
     };
-    let event = Event::from_http(&caller.headers, body);
+    let event = Event::from_http(&head.headers, body);
     let mut event = event.map_err(|why| RefusalKind::Invalid.because(why.0))?;
-    event.continue_trace(&caller.headers);
+    event.continue_trace(&head.headers);
     Ok(event)
 }
 
-async fn tail(
-    State(routes): State<Arc<Routes>>,
-    Path((namespace, name)): Path<(String, String)>,
-    request: Request,
-) -> Result<Response, Response> {
-    let ((caller, _), broker) = (request.into_parts(), Name { namespace, name });
-    let right = broker_right("get", &broker);
-    routes.access.require(&caller, right).await?;
-    Ok(routes.serve(&caller, Operation::Tail(broker)).await)
+async fn tail(State(service): State<Arc<Service>>, caller: Caller, head: Parts) -> Response {
+    let operation = Operation::Tail(object(&caller));
+    let response = service.serve(&caller, &head, operation).await;
+    // A tail normally ends when its client leaves.
+    caller.report(response.status().is_success());
+    response
 }
 
 async fn dead_letters(
-    routes: Arc<Routes>,
-    kind: Kind,
-    (namespace, name): (String, String),
-    request: Request,
+    State((service, kind)): State<(Arc<Service>, Kind)>,
+    caller: Caller,
+    head: Parts,
 ) -> Result<Response, Response> {
-    let ((caller, _), name) = (request.into_parts(), Name { namespace, name });
-    let (group, resource) = resource(kind);
-    let verb = match caller.method {
-        Method::POST => "update",
-        Method::DELETE => "delete",
-        _ => "get",
-    };
-    let right = Right {
-        verb,
-        group,
-        resource,
-        subresource: "deadletters",
-        name: name.clone(),
-    };
-    routes.access.require(&caller, right).await?;
-    let options = Query::<Options>::try_from_uri(&caller.uri);
+    let options = Query::<Options>::try_from_uri(&head.uri);
     let invalid = |why: &str| failure(StatusCode::BAD_REQUEST, why);
     let limit = options.map_err(|why| invalid(&why.body_text()))?.limit;
-    let key = SubscriptionKey { kind, name };
-    let operation = match (verb, limit.unwrap_or(LIST_MAX)) {
-        ("update", _) => Operation::Replay(key, limit),
-        ("delete", _) => Operation::Delete(key, limit),
+    let key = SubscriptionKey {
+        kind,
+        name: object(&caller),
+    };
+    let operation = match (&head.method, limit.unwrap_or(LIST_MAX)) {
+        (&Method::POST, _) => Operation::Replay(key, limit),
+        (&Method::DELETE, _) => Operation::Delete(key, limit),
         (_, limit @ ..=LIST_MAX) => Operation::List(key, usize::try_from(limit).unwrap_or(0)),
         _ => return Err(invalid(&format!("the limit is at most {LIST_MAX}"))),
     };
-    Ok(routes.serve(&caller, operation).await)
+    Ok(service.serve(&caller, &head, operation).await)
 }
 
-impl Routes {
+impl Service {
     /// Runs an operation here or on the leader.
-    async fn serve(&self, caller: &Parts, operation: Operation) -> Response {
-        let is_forwarded = caller.headers.contains_key(FORWARDED);
+    async fn serve(&self, caller: &Caller, head: &Parts, operation: Operation) -> Response {
+        let is_forwarded = head.headers.contains_key(FORWARDED);
         let deadline = Instant::now() + LEADER_WAIT;
         loop {
             let dispatcher = self.dispatcher.borrow().clone();
             let attempt = async {
                 match dispatcher {
-                    Some(dispatcher) => operation.run(dispatcher).await,
+                    Some(dispatcher) => operation.run(caller, dispatcher).await,
                     None if is_forwarded => Err(no_dispatcher()),
-                    None => Box::pin(self.forward(caller, &operation)).await,
+                    None => Box::pin(self.forward(caller, head, &operation)).await,
                 }
             };
             let response = match timeout(TIMEOUT, attempt).await {
@@ -218,7 +203,12 @@ impl Routes {
     }
 
     /// Sends the request to the leader, with this server's identity. It gives 503 only if the operation may be repeated.
-    async fn forward(&self, caller: &Parts, operation: &Operation) -> Result<Response, Refusal> {
+    async fn forward(
+        &self,
+        caller: &Caller,
+        head: &Parts,
+        operation: &Operation,
+    ) -> Result<Response, Refusal> {
         let leader = self.group.leader_url();
         let leader = leader.filter(|_| self.group.leads().is_none());
         let leader = leader.ok_or_else(no_dispatcher)?;
@@ -226,16 +216,23 @@ impl Routes {
             Operation::Send(_, event) => event.to_http(),
             _ => (http::HeaderMap::new(), Bytes::new()),
         };
-        let target = caller.uri.path_and_query().map_or("", |one| one.as_str());
+        let target = head.uri.path_and_query().map_or("", |one| one.as_str());
         let body = Full::new(body).map_err(|never| match never {});
         let mut request = http::Request::builder()
-            .method(&caller.method)
+            .method(&head.method)
             .uri(format!("{leader}{target}"))
             .header(FORWARDED, "1")
             .body(body.boxed_unsync())
             .map_err(|error| RefusalKind::Invalid.because(error.to_string()))?;
         request.headers_mut().extend(headers);
+        if let Some(Ok(id)) = caller.audit_id().map(http::HeaderValue::try_from) {
+            request.headers_mut().insert("audit-id", id);
+        }
+        let has_reply = matches!(operation, Operation::Replay(..) | Operation::Delete(..));
         match self.peers.send(request).await {
+            Ok(response) if has_reply && response.status().is_success() => {
+                Ok(relay_reply(caller.clone(), response.map(Body::new)))
+            }
             Ok(response) => Ok(response.map(Body::new)),
             Err(error) if error.is_connect() || operation.is_repeatable() => {
                 Err(RefusalKind::Unavailable.because(format!("the leader is unreachable: {error}")))

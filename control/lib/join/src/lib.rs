@@ -28,6 +28,6 @@ mod wire;
 pub use claim::{adopt_node_name, release_node_name};
 pub use group::{Group, GroupError, GroupId, Member, MemberStatus};
 pub use secret::{Secret, SecretHash};
-pub use service::JoinService;
+pub use service::{JoinService, MachineName};
 pub use token::{JoinToken, ParseTokenError, Role, TokenId};
 pub use wire::{Alarm, AlarmList, CA_PATH, MemberList};

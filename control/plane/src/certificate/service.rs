@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::extract::{Path, Query, State as Shared};
-use axum::middleware;
+use axum::extract::{Query, State as Shared};
+use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Extension, Json, Router};
+use axum::{Extension, Json};
 use euston_apiserver::encryption::Encryption;
+use euston_apiserver::routes::{Access, Caller, Flow, Route, Routes};
 use euston_client::Api;
 use euston_machine::describe;
-use euston_management::{RESTART_WAIT, failure, only_masters, query, respond, until_connected};
+use euston_management::{RESTART_WAIT, failure, query, respond, until_connected};
 use euston_tls::{Certificate, HttpsClient, PeerCertificate, Phase, Rotation};
 use futures::StreamExt;
 use http::{Method, StatusCode};
@@ -58,6 +58,17 @@ enum Action {
     Rotate,
 }
 
+impl Action {
+    /// Its method, and its path below `base`.
+    fn request(self, base: &str) -> (Method, String) {
+        match self {
+            Self::Report => (Method::GET, base.to_owned()),
+            Self::Sync => (Method::POST, format!("{base}/sync")),
+            Self::Rotate => (Method::POST, format!("{base}/rotate")),
+        }
+    }
+}
+
 #[derive(Deserialize)]
 struct StepParams {
     #[serde(default)]
@@ -65,24 +76,43 @@ struct StepParams {
 }
 
 impl Service {
-    pub(crate) fn router(self) -> Router {
-        let local = |action: Action| {
-            move |Shared(service): Shared<Arc<Self>>| async move { respond(service.local(action).await) }
+    pub(crate) fn routes(self) -> Routes {
+        let (service, mut routes) = (Arc::new(self), Routes::default());
+        let route = |method, path: String, name| {
+            Route::new(method, path, name, Access::MasterCertificate).flow(Flow::Long)
         };
-        let survey = |action: Action| {
-            move |Shared(service): Shared<Arc<Self>>| async move {
-                Json(service.survey(action, action == Action::Rotate).await)
-            }
-        };
-        Router::new()
-            .route(PATH, get(survey(Action::Report)))
-            .route(&format!("{PATH}/rotate"), post(survey(Action::Rotate)))
-            .route(&format!("{PATH}/ca/{{goal}}"), post(step))
-            .route(LOCAL_PATH, get(local(Action::Report)))
-            .route(&format!("{LOCAL_PATH}/sync"), post(local(Action::Sync)))
-            .route(&format!("{LOCAL_PATH}/rotate"), post(local(Action::Rotate)))
-            .route_layer(middleware::from_fn(only_masters))
-            .with_state(Arc::new(self))
+        for (action, name) in [
+            (Action::Report, "certificate.check"),
+            (Action::Rotate, "certificate.rotate"),
+        ] {
+            let (method, path) = action.request(PATH);
+            routes = routes.mount(
+                route(method, path, name),
+                survey.with_state((service.clone(), action)),
+            );
+        }
+        for (action, name) in [
+            (Action::Report, "certificate.local.check"),
+            (Action::Sync, "certificate.local.sync"),
+            (Action::Rotate, "certificate.local.rotate"),
+        ] {
+            let (method, path) = action.request(LOCAL_PATH);
+            routes = routes.mount(
+                route(method, path, name),
+                local.with_state((service.clone(), action)),
+            );
+        }
+        for (goal, segment, name) in [
+            (Goal::Start, "start", "certificate.rotate-ca.start"),
+            (Goal::Finish, "finish", "certificate.rotate-ca.finish"),
+        ] {
+            let route = route(Method::POST, format!("{PATH}/ca/{segment}"), name);
+            routes = routes.mount(
+                route.audit_query(&["force"]),
+                step.with_state((service.clone(), goal)),
+            );
+        }
+        routes
     }
 
     async fn local(&self, action: Action) -> anyhow::Result<Report> {
@@ -164,16 +194,11 @@ impl Service {
         action: Action,
         deadline: Instant,
     ) -> State {
-        let (method, suffix) = match action {
-            Action::Report => (Method::GET, ""),
-            Action::Sync => (Method::POST, "/sync"),
-            Action::Rotate => (Method::POST, "/rotate"),
-        };
+        let (method, path) = action.request(LOCAL_PATH);
         let limit = match (role, action) {
             (Role::Server, Action::Sync | Action::Rotate) => WRITE_TIMEOUT,
             _ => REPORT_TIMEOUT,
         };
-        let path = format!("{LOCAL_PATH}{suffix}");
         let send = || query(&self.peers, method.clone(), url.clone(), &path, limit);
         match until_connected(deadline, send).await {
             Ok(Some(report)) => State::Reported(report),
@@ -273,9 +298,22 @@ impl Service {
     }
 }
 
+async fn local(Shared((service, action)): Shared<(Arc<Service>, Action)>) -> Response {
+    respond(service.local(action).await)
+}
+
+async fn survey(
+    Shared((service, action)): Shared<(Arc<Service>, Action)>,
+    caller: Caller,
+) -> Json<ClusterReport> {
+    let report = service.survey(action, action == Action::Rotate).await;
+    let has_reported = |machine: &Machine| matches!(machine.state, State::Reported(_));
+    caller.report(report.nodes_error.is_none() && report.machines.iter().all(has_reported));
+    Json(report)
+}
+
 async fn step(
-    Shared(service): Shared<Arc<Service>>,
-    Path(goal): Path<Goal>,
+    Shared((service, goal)): Shared<(Arc<Service>, Goal)>,
     Query(params): Query<StepParams>,
     Extension(caller): Extension<PeerCertificate>,
 ) -> Response {

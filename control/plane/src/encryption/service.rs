@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
+use axum::Json;
 use axum::extract::State;
+use axum::handler::Handler;
 use axum::response::IntoResponse;
-use axum::routing::{get, post};
-use axum::{Json, Router, middleware};
 use euston_apiserver::ApiError;
 use euston_apiserver::encryption::{Encryption, WrappingKeyId};
+use euston_apiserver::routes::{Access, Flow, Route, Routes};
 use euston_machine::describe;
-use euston_management::{RESTART_WAIT, failure, only_masters, query, respond, until_connected};
+use euston_management::{RESTART_WAIT, failure, query, respond, until_connected};
 use euston_tls::HttpsClient;
 use http::{Method, StatusCode};
 use raft_store::{Member, Store};
@@ -36,7 +37,7 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(crate) fn router(self) -> Router {
+    pub(crate) fn routes(self) -> Routes {
         let running = Arc::new(Mutex::new(()));
         let migrate = |rotate: bool| {
             let running = running.clone();
@@ -68,14 +69,31 @@ impl Service {
         let scrub = |State(service): State<Arc<Self>>| async move {
             respond(service.store.scrub().await.map_err(anyhow::Error::from))
         };
-        Router::new()
-            .route(PATH, get(report))
-            .route(&format!("{PATH}/enable"), post(migrate(false)))
-            .route(&format!("{PATH}/rotate"), post(migrate(true)))
-            .route(KEYS_PATH, get(keys))
-            .route(SCRUB_PATH, post(scrub))
-            .route_layer(middleware::from_fn(only_masters))
-            .with_state(Arc::new(self))
+        let route = |method, path: &str, action| {
+            Route::new(method, path, action, Access::MasterCertificate).flow(Flow::Long)
+        };
+        let service = Arc::new(self);
+        Routes::default()
+            .mount(
+                route(Method::GET, PATH, "encryption.status"),
+                report.with_state(service.clone()),
+            )
+            .mount(
+                route(Method::POST, &format!("{PATH}/enable"), "encryption.enable"),
+                migrate(false).with_state(service.clone()),
+            )
+            .mount(
+                route(Method::POST, &format!("{PATH}/rotate"), "encryption.rotate"),
+                migrate(true).with_state(service.clone()),
+            )
+            .mount(
+                route(Method::GET, KEYS_PATH, "encryption.local.status"),
+                keys.with_state(service.clone()),
+            )
+            .mount(
+                route(Method::POST, SCRUB_PATH, "encryption.local.scrub"),
+                scrub.with_state(service),
+            )
     }
 
     /// This server's wrapping keys, once it has applied all earlier writes.

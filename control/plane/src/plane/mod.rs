@@ -13,19 +13,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use axum::Router;
+use euston_apiserver::routes::{Port, Routes};
 use euston_apiserver::{ApiServer, FrontProxy, ImageCatalog, MASTERS};
 use euston_backup::volume_transfer::{self, Transfers};
 use euston_event_service::Events;
 use euston_heartbeat::{HeartbeatConfig, HeartbeatService};
 use euston_images::{Registry, RegistryPeers};
-use euston_tls::{ClientAuth, HttpsClient, ServeLimits};
+use euston_tls::HttpsClient;
 use raft_store::Store;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tower::Layer;
-use tower::util::MapFutureLayer;
 
 pub use parts::Parts;
 pub use pki::Pki;
@@ -86,7 +84,7 @@ impl Plane {
     pub async fn start(
         config: Config<'_>,
         parts: &mut Parts,
-        routes: impl FnOnce(&ApiServer, &euston_data_log::Service) -> Router,
+        routes: impl FnOnce(&ApiServer, &euston_data_log::Service) -> Routes,
     ) -> anyhow::Result<Self> {
         let (working, serving) = (CancellationToken::new(), CancellationToken::new());
         let ca_pem = config.pki.authority.ca_pem();
@@ -118,11 +116,6 @@ impl Plane {
         let api = Box::pin(ApiServer::start_with(api_config, api_options))
             .await
             .map_err(|e| anyhow!("cannot start the API server: {e}"))?;
-        let tls = euston_tls::server_config(ca_pem, &config.pki.server, ClientAuth::Optional)?;
-        let limits = ServeLimits {
-            drain_timeout: DRAIN,
-            ..ServeLimits::default()
-        };
         let renewer = config.pki.renewer.clone();
         let url = format!("https://{}", SocketAddr::from(config.advertise));
         renewer.keep_kubeconfig(url, &config.pki.admin);
@@ -138,20 +131,16 @@ impl Plane {
             port: config.peer_port,
         };
         let data = Box::pin(data_log::start(data_config, &api, parts, &working)).await;
-        let databases = euston_database_service::router(&api, data.clone(), node_client.clone());
+        let databases = euston_database_service::routes(&api, data.clone(), node_client.clone());
         let measured = data.clone();
         api.add_metrics(move || measured.metrics());
         let events = Events::new(data.clone(), node_client.clone());
         let measured = events.metrics();
         api.add_metrics(move || measured.encode());
-        let event_routes = euston_event_service::router(
-            api.router(),
-            events.current(),
-            members,
-            node_client.clone(),
-        );
+        let event_routes =
+            euston_event_service::routes(events.current(), members, node_client.clone());
         let transfers = Transfers::new(&api, node_client.clone());
-        let volumes = volume_transfer::router(api.router(), transfers);
+        let volumes = volume_transfer::routes(transfers);
         let certificates = crate::certificate::Service {
             encryption,
             renewer: renewer.clone(),
@@ -163,22 +152,19 @@ impl Plane {
         api.add_metrics(euston_acme::metrics);
         api.add_metrics(euston_scheduler::metrics);
         api.add_metrics(euston_client::work_queue_metrics);
-        let router = api
-            .router()
-            .merge(heartbeats.router())
+        let routes = event_routes
+            .merge(euston_database_service::node_calls::routes(data.clone()))
+            .merge(crate::library_routes::heartbeats(&heartbeats))
+            .merge(databases)
+            .merge(volumes)
+            .merge(certificates.routes())
+            .merge(at_rest.routes())
+            .merge(crate::acme::routes(config.issuer.is_some()))
             .merge(routes(&api, &data));
-        let router = router.merge(certificates.router()).merge(at_rest.router());
-        let router = router.merge(volumes).merge(databases).merge(event_routes);
-        let router = router.merge(crate::acme::router(api.router(), config.issuer.is_some()));
-        let router = router.merge(euston_database_service::node_calls::router(data.clone()));
-        let (accepting, in_flight) = (CancellationToken::new(), TaskTracker::new());
-        let tracker = in_flight.clone();
-        let track = MapFutureLayer::new(move |response| tracker.track_future(response));
-        let router = Router::new().fallback_service(track.layer(router));
-        parts.spawn(
-            "API server",
-            euston_tls::serve(config.listener, tls, router, limits, accepting.clone()),
-        );
+        let mut port = Port::new(config.listener, ca_pem, config.pki.server.clone());
+        port.limits.drain_timeout = DRAIN;
+        let (accepting, in_flight) = (port.accepting.clone(), port.in_flight.clone());
+        parts.spawn("API server", api.serve(routes, port)?);
         let options = euston_controllers::Options {
             signer: Some(Arc::new(signer::Signer(config.pki.authority.clone()))),
             heartbeats: Some(heartbeats),

@@ -5,7 +5,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
+use euston_apiserver::routes::Routes;
 use euston_images::{HttpPeers, RegistryPeers};
 use euston_join::client::{JOIN_PATIENCE, ServerJoin, join_server};
 use euston_machine::data_dir::DataDir;
@@ -146,16 +146,16 @@ pub async fn start(
         images: &images,
         peers: HttpsClient::new(&ca_pem, Some(&pki.node_client))?,
     };
-    let mut code = Router::new();
+    let mut code = Routes::default();
     if config.compiles {
         // A server on a full disk must still start.
-        match code::router(
+        match code::routes(
             place.path(),
             &pki,
             url.clone(),
             other_servers(&member.store),
         ) {
-            Ok(router) => code = router,
+            Ok(routes) => code = routes,
             Err(error) => tracing::warn!(
                 "this server does not compile for nodes: {}",
                 describe::sentence(&error)

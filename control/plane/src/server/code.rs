@@ -3,12 +3,13 @@
 use std::path::Path;
 
 use anyhow::Context;
-use axum::Router;
+use euston_apiserver::routes::Routes;
 use euston_code::{CodeService, Peers};
 use euston_sandbox::CodeStore;
 use euston_supervisor::sandbox_host;
 use euston_tls::HttpsClient;
 
+use crate::library_routes;
 use crate::plane::Pki;
 
 /// Compiled code takes at most this much disk, and at most this fraction of it, as a divisor.
@@ -16,12 +17,12 @@ const BYTES_MAX: u64 = 4 << 30;
 const DISK_DIVISOR: u64 = 20;
 
 /// The routes of the server at `url`, whose data directory is `data_dir`.
-pub(super) fn router(
+pub(super) fn routes(
     data_dir: &Path,
     pki: &Pki,
     url: String,
     others: impl Fn() -> Vec<String> + Send + Sync + 'static,
-) -> anyhow::Result<Router> {
+) -> anyhow::Result<Routes> {
     let disk = rustix::fs::statvfs(data_dir)
         .map_or(u64::MAX, |fs| fs.f_blocks.saturating_mul(fs.f_frsize));
     let bytes_max = BYTES_MAX.min(disk / DISK_DIVISOR);
@@ -36,5 +37,6 @@ pub(super) fn router(
         others: Box::new(others),
         client: HttpsClient::new(pki.authority.ca_pem(), Some(&pki.node_client))?,
     };
-    Ok(CodeService::router(store, pki.authority.clone(), peers))
+    let router = CodeService::router(store, pki.authority.clone(), peers);
+    Ok(library_routes::code(&router))
 }

@@ -13,7 +13,7 @@ const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
 const SWEEP_POLL: Duration = Duration::from_millis(10);
 
 /// The group that a store is a member of, and the data log, whose members follow it.
-pub struct StoreGroup(pub Store, pub euston_data_log::Service);
+pub(super) struct StoreGroup(pub(super) Store, pub(super) euston_data_log::Service);
 
 impl StoreGroup {
     /// Brings the local state up to date if the group responds in time, and returns whether it did.

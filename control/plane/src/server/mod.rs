@@ -4,7 +4,7 @@ mod boot;
 mod code;
 mod config;
 mod duplicate;
-pub mod group;
+mod group;
 mod member;
 mod node;
 mod operations;
@@ -13,3 +13,4 @@ pub mod retirement;
 
 pub use boot::{Origin, Server, start};
 pub use config::Config;
+pub use operations::join_routes;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::Router;
+use euston_apiserver::routes::Routes;
 use euston_apiserver::{ApiServer, MASTERS};
 use euston_backup::volume_transfer::Transfers;
 use euston_backup::{Recovery, Schedule, ScheduleOptions, Source, VolumeSource};
@@ -12,12 +12,13 @@ use euston_images::Registry;
 use euston_join::JoinService;
 use euston_machine::data_dir::DataDir;
 use euston_machine::kubeconfig;
-use euston_management::may_everything;
+use raft_store::Store;
 
 use super::config::Config;
 use super::group::StoreGroup;
 use super::member::Member;
 use super::retirement;
+use crate::library_routes;
 use crate::plane::{Parts, Pki, Plane};
 
 /// The `kubernetes` Service's address, under which pods reach the API.
@@ -38,6 +39,13 @@ pub(super) fn open_pki(
     Ok(pki)
 }
 
+/// The routes through which machines join the cluster of `store`, and those of `euston member`.
+pub fn join_routes(pki: &Pki, store: &Store, api: &ApiServer, data: &Service) -> Routes {
+    let client = api.client("system:euston:join", &[MASTERS]);
+    let group = Arc::new(StoreGroup(store.clone(), data.clone()));
+    library_routes::join(&JoinService::new(pki.authority.clone(), client, group))
+}
+
 /// The parts of a server that the routes and tasks use.
 pub(super) struct Operations<'a> {
     pub(super) place: &'a DataDir,
@@ -50,21 +58,18 @@ pub(super) struct Operations<'a> {
 
 impl Operations<'_> {
     /// The routes that are served on the API's port.
-    pub(super) fn routes(&self, api: &ApiServer, data: &Service) -> Router {
-        let client = api.client("system:euston:join", &[MASTERS]);
+    pub(super) fn routes(&self, api: &ApiServer, data: &Service) -> Routes {
         let store = &self.member.store;
-        let group = Arc::new(StoreGroup(store.clone(), data.clone()));
-        JoinService::new(self.pki.authority.clone(), client, group)
-            .router()
-            .merge(retirement::service::router(
+        join_routes(self.pki, store, api, data)
+            .merge(retirement::service::routes(
                 store.clone(),
                 self.pki.authority.clone(),
             ))
-            .merge(euston_backup::service::router(
+            .merge(euston_backup::service::routes(
                 store.clone(),
                 self.source(api, data),
             ))
-            .merge(self.images.peer_router(may_everything))
+            .merge(library_routes::image_peers(self.images))
     }
 
     /// Starts the background tasks.

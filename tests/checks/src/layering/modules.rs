@@ -47,27 +47,19 @@ fn the_command_line_imports_only_lower_layers() {
             &["node_plan"],
             &["config_file", "manual", "node_process"],
             &["args"],
-            // Commands, and the parts of a cluster that they start.
+            // Commands.
             &["dev", "hollow", "member", "snapshot"],
             &["server"],
             &["agent", "cloud", "new", "store"],
-            &["dashboard", "plane", "reload", "secret", "volume"],
-            &["supervisor"],
+            &["dashboard", "reload", "secret", "volume"],
             &["app"],
             &["backup", "certificate", "deploy", "encryption"],
-            &["data_dir", "db", "event", "image", "kv", "token", "version"],
+            &["db", "event", "image", "kv", "token", "version"],
             &["kubeconfig", "streaming"],
             // Flags and helpers that commands share.
             &["acme", "cluster", "project"],
-            &["global", "volume_transfer"],
-            &[
-                "logging",
-                "management",
-                "node",
-                "node_options",
-                "signals",
-                "spin_project",
-            ],
+            &["global"],
+            &["logging", "node_options", "signals", "spin_project"],
             &[
                 "api_options",
                 "config_flag",
@@ -81,18 +73,49 @@ fn the_command_line_imports_only_lower_layers() {
             &[
                 "allocator",
                 "download",
-                "machine",
-                "object_watch",
                 "output",
                 "parse",
                 "partial_file",
-                "permissions",
                 "proxy",
                 "sessions",
-                "systemd",
-                "telemetry",
             ],
-            &["text_file"],
+        ],
+    );
+}
+
+#[test]
+fn the_control_plane_imports_only_lower_layers() {
+    check(
+        "control/plane/src",
+        &[
+            &["server"],
+            &["plane"],
+            &["acme", "certificate", "encryption", "library_routes"],
+        ],
+    );
+}
+
+#[test]
+fn the_supervisor_imports_only_lower_layers() {
+    check(
+        "node/supervisor/src",
+        &[&["child", "reload"], &["parent", "sandbox_host"]],
+    );
+}
+
+#[test]
+fn backups_import_only_lower_layers() {
+    check(
+        "control/backup/src",
+        &[
+            &["restore", "schedule", "service"],
+            &["recovery", "source"],
+            &["transfer", "volume_source"],
+            &["catalog"],
+            &["archive", "location", "selection"],
+            &["names", "s3_options", "volume_entries"],
+            &["files", "s3"],
+            &["volume_transfer"],
         ],
     );
 }

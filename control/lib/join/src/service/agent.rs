@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use euston_tls::{Authority, Certificate, PeerCertificate, PeerIdentity, Phase, TlsError};
 use http::header;
 
-use super::{Inner, from, peer, read};
+use super::{Inner, from, peer, read, respond_to};
 use crate::claim::{self, Proof};
 use crate::group::Member;
 use crate::plan;
@@ -51,10 +51,7 @@ pub(super) async fn trust(State(inner): State<Arc<Inner>>) -> Json<TrustResponse
     })
 }
 
-pub(super) async fn join(
-    State(inner): State<Arc<Inner>>,
-    request: Request,
-) -> Result<Json<AgentResponse>> {
+pub(super) async fn join(State(inner): State<Arc<Inner>>, request: Request) -> Result<Response> {
     let from = from(&request);
     let certified = peer(&request).ok().and_then(node_name).map(str::to_owned);
     let asked: AgentRequest = read(request).await?;
@@ -70,7 +67,7 @@ pub(super) async fn join(
             tracing::warn!(node = ?asked.name, %from, %why, "a node was refused");
         }
     }
-    admitted.map(Json)
+    Ok(respond_to(asked.name, admitted.map(Json)))
 }
 
 async fn admit(inner: &Inner, asked: &AgentRequest, proof: Proof) -> Result<AgentResponse> {
@@ -127,10 +124,7 @@ pub(super) async fn renew(
 
 /// A new certificate for a node whose own has expired or was issued by a former CA. The node's secret authenticates
 /// it, and the old certificate limits the names.
-pub(super) async fn recover(
-    State(inner): State<Arc<Inner>>,
-    request: Request,
-) -> Result<Json<RenewResponse>> {
+pub(super) async fn recover(State(inner): State<Arc<Inner>>, request: Request) -> Result<Response> {
     let from = from(&request);
     let asked: RecoverRequest = read(request).await?;
     if !inner.wrong_tokens.may_try(Instant::now()) {
@@ -145,7 +139,7 @@ pub(super) async fn recover(
         inner.wrong_tokens.right();
         let certificate = sign(&inner.authority, &asked.csr, &node, &names)?;
         tracing::info!(%node, %from, "a node's certificate was replaced, authenticated by its secret");
-        Ok(Json(RenewResponse { certificate }))
+        Ok(respond_to(node, Json(RenewResponse { certificate })))
     };
     let refused = |why: &Refusal| tracing::warn!(%from, why = %why.message, "a node's certificate was not replaced");
     recovered.await.inspect_err(refused)

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::extract::{ConnectInfo, Request};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
-use axum::{Router, middleware};
+use axum::{Extension, Router, middleware};
 use euston_tls::{Authority, PeerIdentity};
 use jiff::Timestamp;
 use kube::Client;
@@ -43,6 +43,19 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct JoinService {
     inner: Arc<Inner>,
+}
+
+/// An extension of the response to a join or a recovery, for the audit log: the name that the machine claimed.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct MachineName {
+    /// Not validated if the request was refused.
+    pub name: String,
+}
+
+/// The response to the machine `name`.
+fn respond_to(name: String, response: impl IntoResponse) -> Response {
+    (Extension(MachineName { name }), response).into_response()
 }
 
 struct Inner {
@@ -77,7 +90,7 @@ impl JoinService {
         }
     }
 
-    /// Everything under `/euston/v1`, to be merged with the API server's router. It reads
+    /// Everything under `/euston/v1`, for the API's port. It reads
     /// `euston_tls::PeerIdentity`, `PeerCertificate` and `ConnectInfo<SocketAddr>` from the requests' extensions,
     /// where `euston_tls::serve` puts them.
     pub fn router(&self) -> Router {

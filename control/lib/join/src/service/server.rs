@@ -4,18 +4,16 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Request, State};
+use axum::response::Response;
 
-use super::{Inner, from, read};
+use super::{Inner, from, read, respond_to};
 use crate::group::{GroupError, GroupId};
 use crate::plan::{self, MemberState};
 use crate::refusal::{Refusal, Result};
 use crate::token::Role;
 use crate::wire::{ServerRequest, ServerResponse};
 
-pub(super) async fn join(
-    State(inner): State<Arc<Inner>>,
-    request: Request,
-) -> Result<Json<ServerResponse>> {
+pub(super) async fn join(State(inner): State<Arc<Inner>>, request: Request) -> Result<Response> {
     let from = from(&request);
     let asked: ServerRequest = read(request).await?;
     let admitted = admit(&inner, &asked).await;
@@ -29,7 +27,7 @@ pub(super) async fn join(
             tracing::warn!(?server, ?url, %from, %why, "a server was refused");
         }
     }
-    admitted.map(Json)
+    Ok(respond_to(asked.name, admitted.map(Json)))
 }
 
 async fn admit(inner: &Inner, asked: &ServerRequest) -> Result<ServerResponse> {

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
-use axum::response::Response;
-use axum::routing::{get, put};
-use axum::{Router, middleware};
+use axum::extract::State;
+use axum::handler::Handler;
+use axum::response::{IntoResponse, Response};
+use euston_apiserver::routes::{Access, Caller, Flow, Route, Routes};
 use euston_join::GroupId;
-use euston_management::{failure, only_masters, respond};
+use euston_management::{failure, respond};
 use euston_tls::{Authority, verify_statement};
-use http::StatusCode;
+use http::{Method, StatusCode};
 use raft_store::Store;
 use serde::{Deserialize, Serialize};
 
@@ -49,14 +49,28 @@ fn statement(old: GroupId, successor: GroupId) -> Vec<u8> {
 
 type Shared = State<(Store, Arc<Authority>)>;
 
-pub fn router(store: Store, authority: Arc<Authority>) -> Router {
-    let retire = put(retire).route_layer(middleware::from_fn(only_masters));
-    Router::new()
-        .route(&format!("{PATH}/{{cluster}}"), get(prove).merge(retire))
-        .with_state((store, authority))
+pub(crate) fn routes(store: Store, authority: Arc<Authority>) -> Routes {
+    let (path, state) = (format!("{PATH}/{{name}}"), (store, authority));
+    let proof = Route::new(Method::GET, &path, "cluster.retirement", Access::Public);
+    let retirement = Route::new(
+        Method::PUT,
+        &path,
+        "cluster.retire",
+        Access::MasterCertificate,
+    );
+    Routes::default()
+        .mount(
+            proof.flow(Flow::Exempt).routine(),
+            prove.with_state(state.clone()),
+        )
+        .mount(retirement, retire.with_state(state))
 }
 
-async fn prove(State((store, authority)): Shared, Path(old): Path<GroupId>) -> Response {
+async fn prove(State((store, authority)): Shared, caller: Caller) -> Response {
+    let old = match caller.name().parse::<GroupId>() {
+        Ok(id) => id,
+        Err(why) => return (StatusCode::BAD_REQUEST, why).into_response(),
+    };
     let own = GroupId(store.status().cluster_id);
     match record::is_retired(&store, old).await {
         Ok(true) => respond(Proof::sign(&authority, old, own)),
@@ -65,7 +79,11 @@ async fn prove(State((store, authority)): Shared, Path(old): Path<GroupId>) -> R
     }
 }
 
-async fn retire(State((store, authority)): Shared, Path(old): Path<GroupId>) -> Response {
+async fn retire(State((store, authority)): Shared, caller: Caller) -> Response {
+    let old = match caller.name().parse::<GroupId>() {
+        Ok(id) => id,
+        Err(why) => return (StatusCode::BAD_REQUEST, why).into_response(),
+    };
     let own = GroupId(store.status().cluster_id);
     if old == own {
         let why =
