@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 use group::{Group, Kind, tool};
 use tempfile::TempDir;
 
+test_support::isolate_tests!();
+
 /// Longer than anything here takes; a test that hits it has failed.
 const PATIENCE: Duration = Duration::from_secs(120);
 

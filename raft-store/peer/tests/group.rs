@@ -7,7 +7,6 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -53,9 +52,7 @@ async fn listen(address: SocketAddr) -> PeerNetwork {
 /// Any port of a loopback address that no other test uses, so that a restarted member gets its port
 /// back.
 fn anywhere() -> SocketAddr {
-    static NEXT: AtomicU16 = AtomicU16::new(1);
-    let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
-    SocketAddr::from(([127, 78, high, low], 0))
+    SocketAddr::from((test_support::loopback::free_address(), 0))
 }
 
 fn url(address: SocketAddr) -> String {

@@ -5,8 +5,5 @@
 mod addresses;
 mod common;
 mod libsql;
-mod mqtt;
-mod mysql;
-mod postgres;
-mod redis;
+mod needs_setup;
 mod sqlite;

@@ -19,8 +19,19 @@ pub(crate) const LONG: Duration = Duration::from_secs(120);
 
 /// The runtime that the tests share: each one reserves address space.
 pub(crate) fn runtime() -> Runtime {
-    static RUNTIME: OnceLock<(Runtime, TempDir)> = OnceLock::new();
-    RUNTIME.get_or_init(new_runtime).0.clone()
+    static RUNTIME: OnceLock<Runtime> = OnceLock::new();
+    RUNTIME.get_or_init(runtime_with_shared_cache).clone()
+}
+
+/// Nextest starts a process for each test. Those of one run share their compiled code.
+fn runtime_with_shared_cache() -> Runtime {
+    let run = std::env::var("NEXTEST_RUN_ID").unwrap_or_else(|_| std::process::id().to_string());
+    let dir = std::env::temp_dir().join(format!("euston-sandbox-tests-{run}"));
+    std::fs::create_dir_all(&dir).expect("a temporary folder");
+    // The first runtime creates the cache's key.
+    let lock = std::fs::File::open(&dir).expect("the folder opens");
+    lock.lock().expect("the folder is locked");
+    runtime_in(dir.join("code"))
 }
 
 /// A separate runtime with its own cache.
@@ -57,6 +68,13 @@ pub(crate) async fn example(name: &str) -> Option<Arc<Image>> {
 
 /// The bytes of such a guest.
 pub(crate) fn example_bytes(name: &str) -> Option<Bytes> {
+    let thread = std::thread::current();
+    if !thread
+        .name()
+        .is_some_and(|test| test.starts_with("needs_setup::"))
+    {
+        test_support::assert_default_guest(name);
+    }
     let required = std::env::var_os("EUSTON_EXAMPLES").map(PathBuf::from);
     let dir = required.clone().unwrap_or_else(|| {
         PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../wasm-examples/dist")

@@ -13,8 +13,7 @@ mod common;
 mod group;
 
 mod clients;
-mod disk;
-mod partition;
+mod needs_setup;
 mod record;
 
 use std::collections::HashMap;
@@ -31,6 +30,8 @@ use raft_store_etcd::etcdserverpb::{
 };
 use record::{Change, Record, Version};
 use rustix::process::Signal;
+
+test_support::isolate_tests!();
 
 const ROUNDS: &str = "EUSTON_SURVIVAL_ROUNDS";
 const ROUNDS_DEFAULT: u64 = 6;

@@ -10,7 +10,6 @@ mod tls;
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -277,9 +276,7 @@ fn local() -> SocketAddr {
 /// Any port of a loopback address that no other test uses, so that a restarted member gets its port
 /// back.
 fn own() -> SocketAddr {
-    static NEXT: AtomicU16 = AtomicU16::new(1);
-    let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
-    SocketAddr::from(([127, 79, high, low], 0))
+    SocketAddr::from((test_support::loopback::free_address(), 0))
 }
 
 fn member(id: u64, urls: &[&str]) -> Member {

@@ -1,17 +1,13 @@
 //! Network partitions between members, while clients reach all of them.
 //!
-//! The test runs itself again in its own network namespace. There, the members are different users,
+//! In the test's network namespace, the members are different users,
 //! and routing rules drop what one user sends to another member's address. A member sends on
 //! connections that it opened itself, so a rule cuts only one direction.
 
 use std::process::{Command, Output};
 
-use super::*;
+use crate::*;
 
-const NAME: &str =
-    "partition::members_that_cannot_hear_one_another_lose_nothing_and_answer_as_one_store";
-/// Set in the second run.
-const IN_NAMESPACE: &str = "EUSTON_OWN_NETWORK";
 /// The first member's user id. No account is needed for it.
 const FIRST_USER: u32 = 61_340;
 
@@ -28,33 +24,11 @@ enum Cut {
     OneLink,
 }
 
-#[test]
-fn members_that_cannot_hear_one_another_lose_nothing_and_answer_as_one_store() {
-    if std::env::var_os(IN_NAMESPACE).is_some() {
-        let runtime = tokio::runtime::Runtime::new().unwrap();
-        return runtime.block_on(in_namespace());
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_cannot_hear_one_another_lose_nothing_and_answer_as_one_store() {
+    if !test_support::isolation::can_configure_network() {
+        return test_support::missing("root and a network namespace");
     }
-    let possible = Command::new("unshare")
-        .args(["--net", "ip", "link", "set", "lo", "up"])
-        .output();
-    if !possible.as_ref().is_ok_and(|out| out.status.success()) {
-        test_support::missing(&format!(
-            "a network namespace (root, util-linux and iproute2): {possible:?}"
-        ));
-        return;
-    }
-    let status = Command::new("unshare")
-        .arg("--net")
-        .arg(std::env::current_exe().unwrap())
-        .args(["--exact", NAME, "--nocapture"])
-        .env(IN_NAMESPACE, "1")
-        .status()
-        .unwrap();
-    assert!(status.success(), "{status}; what happened is above");
-}
-
-async fn in_namespace() {
-    ip("link set lo up");
     // Move the local rule, which delivers everything, behind the rules to be added.
     ip("rule add pref 100 lookup local");
     ip("rule del pref 0");

@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::*;
+use crate::*;
 
 /// More than is written until the test ends, however long that takes on a busy machine.
 const DISK_BYTES: usize = 256 << 20;

@@ -1,0 +1,4 @@
+//! Faults that only root can inject.
+
+mod disk;
+mod partition;
