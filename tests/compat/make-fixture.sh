@@ -1,19 +1,47 @@
 #!/bin/sh
-# Has a released binary write a data directory, and a snapshot (format 1) or a backup, for tests/e2e/servers/compat.rs. Needs kubectl.
+# Has a released binary write a data directory, and a snapshot (format 1) or a backup, for tests/e2e/servers/compat.rs.
+# Needs kubectl, curl, openssl, iproute2, the built guests, and the right to create namespaces.
 #
 #   tests/compat/make-fixture.sh RELEASED_BINARY tests/compat/format-N.tar.gz
 set -eu
+if [ -z "${FIXTURE_ISOLATED:-}" ]; then
+    FIXTURE_ISOLATED=1 exec unshare --map-root-user --mount --net --uts "$0" "$@"
+fi
+ip link set lo up
+hostname s1
+
 euston=$1 archive=$2
+format=${archive##*format-}
+format=${format%.tar.gz}
 here=$(dirname "$0")
 work=$(mktemp -d)
 export KUBECONFIG="$work/data/kubeconfig"
+
+# The Node's status would identify this machine.
+echo 00000000000000000000000000000001 >"$work/id"
+mount --bind "$work/id" /etc/machine-id
+mount --bind "$work/id" /proc/sys/kernel/random/boot_id
+
+# Guests name their dependencies' source files. A replacement of the same length keeps them valid.
+examples=$here/../../wasm-examples
+sources=$(grep -ao "${CARGO_HOME:-$HOME/.cargo}/registry/src/[^/]*" "$examples/dist/spin-bank.wasm" | head -n 1)
+blank=$(printf %s "$sources" | tr -c / _)
+mkdir "$work/dist"
+for guest in hello spin-bank wasmcloud-probe; do
+    LC_ALL=C sed "s|$sources|$blank|g" "$examples/dist/$guest.wasm" >"$work/dist/$guest.wasm"
+done
+
+# The server's own CA would expire after ten years.
+mkdir -p "$work/data/pki"
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 36500 -subj /CN=fixture \
+    -addext keyUsage=critical,digitalSignature,keyCertSign -keyout "$work/data/pki/ca.key" -out "$work/data/pki/ca.crt"
 
 "$euston" server --name s1 --address 127.0.74.1 --data-dir "$work/data" --ingress-http 8080 --eviction-hard '' &
 server=$!
 trap 'kill "$server" 2>/dev/null || true; rm -rf "$work"' EXIT
 timeout 60 sh -c 'until kubectl wait node/s1 --for=condition=Ready 2>/dev/null; do sleep 1; done'
 
-"$euston" image push "$here/../../wasm-examples/dist/hello.wasm" hello:v1
+"$euston" image push "$work/dist/hello.wasm" hello:v1
 "$euston" kv put cookies 41
 kubectl apply -f "$here/objects.yaml"
 kubectl wait crd/ovens.example.com --for=condition=Established
@@ -24,8 +52,26 @@ kubectl rollout status deployment/web --timeout 60s
 for volume in "$work"/data/nodes/s1/volumes/*/; do
     printf kept >"$volume/note"
 done
-case $archive in
-    *format-1.tar.gz) kind=snapshot saved=snapshot.db ;;
+
+if [ "$format" -ge 3 ]; then
+    "$euston" image push "$work/dist/wasmcloud-probe.wasm" jar:v1
+    kubectl apply -f "$here/data.yaml"
+    kubectl wait pod/first --for=jsonpath='{.status.phase}'=Succeeded --timeout 120s
+    cp -r "$examples/spin-bank" "$work/bank"
+    "$euston" deploy "$work/bank" --no-build --name replicated --node-port 30082 --sqlite "@$work/bank/schema.sql"
+    "$euston" deploy "$work/bank" --no-build --name local --node-port 30083 --volume local:/.spin
+    # --sqlite applies only to replicated databases.
+    volume=$(kubectl get pvc/local -o jsonpath='{.spec.volumeName}')
+    "$euston" db export replicated "$work/data/nodes/s1/volumes/$volume/sqlite_db.db"
+    curl -fsS --max-time 60 -X POST 'http://127.0.74.1:30082/transfer?from=1&to=2&amount=50&id=replicated'
+    curl -fsS --max-time 60 -X POST 'http://127.0.74.1:30083/transfer?from=1&to=2&amount=50&id=local'
+    for number in 1 2 3 4 5; do
+        "$euston" event send --type shop.order --id "$number" --data "{\"cookie\": \"batch $number\"}"
+    done
+fi
+
+case $format in
+    1) kind=snapshot saved=snapshot.db ;;
     *) kind=backup saved=backup.tar ;;
 esac
 "$euston" "$kind" save "$work/$saved"

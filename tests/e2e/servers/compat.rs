@@ -1,5 +1,5 @@
 //! Data that released versions stored. `tests/compat/make-fixture.sh` writes the fixtures; format 1 is that of commit
-//! 2145b01f, and format 2 that of bf12ffce.
+//! 2145b01f, format 2 that of bf12ffce, and format 3 that of f6a9dad3.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -9,6 +9,7 @@ use http_body_util::{BodyExt, Empty};
 use serde_json::Value;
 
 use super::{Machine, Site};
+use crate::cluster::guest;
 use crate::web;
 
 pub(super) fn unpack(site: &Site) {
@@ -16,7 +17,7 @@ pub(super) fn unpack(site: &Site) {
 }
 
 fn unpack_format(site: &Site, format: u8) {
-    let archive = format!("compat/format-{format}.tar.gz");
+    let archive = format!("../tests/compat/format-{format}.tar.gz");
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(archive);
     let archive = flate2::read::GzDecoder::new(File::open(archive).unwrap());
     tar::Archive::new(archive).unpack(site.dir.path()).unwrap();
@@ -53,32 +54,56 @@ pub(super) async fn serves_everything(site: &Site) -> Machine {
     server
 }
 
-async fn opens_whole(site: Site, format: u8) {
-    unpack_format(&site, format);
-    fs::rename(site.data("data"), site.data("s1")).unwrap();
-    let _server = serves_everything(&site).await;
+async fn serves_the_volume(site: &Site) {
     let url = format!("http://{}:30081/file?path=/data/note", site.address(1));
     assert_eq!(
         until("the volume is read", || web::get_once(&url)).await,
         "kept"
     );
+}
+
+/// What format 3 adds: a replicated database, one on a claim, a blob and five waiting events.
+async fn serves_databases_blobs_and_events(site: &Site) {
+    // The events are past their retention, so the server reads them from the backlog and makes them dead letters.
+    until("the events are dead letters", async || {
+        let output = site.euston("s1", &["event", "dead-letters", "list", "orders"]);
+        let count = String::from_utf8_lossy(&output.stdout)
+            .matches("shop.order")
+            .count();
+        (count == 5).then_some(()).ok_or(format!("{output:?}"))
+    })
+    .await;
+    site.ask("s1", &["deploy", &guest("packer.wasm")]);
+    site.ask("s1", &["event", "dead-letters", "replay", "orders"]);
+    let kubectl = site.kubectl("s1");
+    for number in 1..=5 {
+        let line = format!(r#"packed order "{number}": "batch {number}""#);
+        kubectl.shows("logs deployment/packer", &line).await;
+    }
+
+    for (port, transfer) in [(30082, "replicated"), (30083, "local")] {
+        let url = format!("http://{}:{port}/transfers", site.address(1));
+        let transfers = until("the database is read", || web::get_once(&url)).await;
+        assert_eq!(transfers.trim(), transfer);
+    }
+    site.ask(
+        "s1",
+        &["db", "execute", "replicated", "DELETE FROM transfers"],
+    );
+    site.pass_on_blob("s1", "s1", "second").await;
+}
+
+async fn opens_whole(site: &Site, format: u8) -> Machine {
+    unpack_format(site, format);
+    fs::rename(site.data("data"), site.data("s1")).unwrap();
+    let server = serves_everything(site).await;
+    serves_the_volume(site).await;
     assert_eq!(site.back_up()["volumes"][0]["state"], "saved");
+    server
 }
 
-#[tokio::test]
-async fn a_data_directory_of_format_1_opens_whole() {
-    opens_whole(Site::new(74), 1).await;
-}
-
-#[tokio::test]
-async fn a_data_directory_of_format_2_opens_whole() {
-    opens_whole(Site::new(211), 2).await;
-}
-
-#[tokio::test]
-async fn a_backup_of_format_2_restores_whole_and_its_volume_does_not_start_empty() {
-    let site = Site::new(212);
-    unpack_format(&site, 2);
+fn restore_backup(site: &Site, format: u8) {
+    unpack_format(site, format);
     let mut restore = std::process::Command::new(crate::cluster::binary());
     restore
         .args(["backup", "restore", "--name", "s1"])
@@ -89,6 +114,38 @@ async fn a_backup_of_format_2_restores_whole_and_its_volume_does_not_start_empty
         .output()
         .unwrap();
     assert!(restored.status.success(), "{restored:?}");
+}
+
+#[tokio::test]
+async fn a_data_directory_of_format_1_opens_whole() {
+    opens_whole(&Site::new(), 1).await;
+}
+
+#[tokio::test]
+async fn a_data_directory_of_format_2_opens_whole() {
+    opens_whole(&Site::new(), 2).await;
+}
+
+#[tokio::test]
+async fn a_data_directory_of_format_3_opens_whole() {
+    let site = Site::new();
+    let _server = opens_whole(&site, 3).await;
+    serves_databases_blobs_and_events(&site).await;
+}
+
+#[tokio::test]
+async fn a_backup_of_format_3_restores_whole() {
+    let site = Site::new();
+    restore_backup(&site, 3);
+    let _server = serves_everything(&site).await;
+    serves_the_volume(&site).await;
+    serves_databases_blobs_and_events(&site).await;
+}
+
+#[tokio::test]
+async fn a_backup_of_format_2_restores_whole_and_its_volume_does_not_start_empty() {
+    let site = Site::new();
+    restore_backup(&site, 2);
     let _server = serves_everything(&site).await;
     let events = "get events --field-selector reason=FailedMount";
     site.kubectl("s1").shows(events, "is missing").await;
@@ -96,7 +153,7 @@ async fn a_backup_of_format_2_restores_whole_and_its_volume_does_not_start_empty
 
 #[tokio::test]
 async fn a_knative_service_of_format_1_is_pinned_and_can_be_updated() {
-    let site = Site::new(119);
+    let site = Site::new();
     unpack(&site);
     fs::rename(site.data("data"), site.data("s1")).unwrap();
     let server = serves_everything(&site).await;
@@ -130,7 +187,7 @@ async fn a_knative_service_of_format_1_is_pinned_and_can_be_updated() {
 
 #[tokio::test]
 async fn a_snapshot_of_format_1_restores_whole() {
-    let site = Site::new(75);
+    let site = Site::new();
     unpack(&site);
     let mut restore = std::process::Command::new(crate::cluster::binary());
     restore
