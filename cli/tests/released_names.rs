@@ -7,6 +7,7 @@ use std::any::TypeId;
 use euston_access as access;
 use euston_heartbeat as heartbeat;
 use euston_images as images;
+use euston_sandbox::{llm, messaging};
 use euston_scheduler as scheduler;
 
 macro_rules! assert_same {
@@ -73,3 +74,27 @@ fn released_functions_are_the_renamed_ones() {
     let _ = |registry: &images::Registry| registry.sibling_router(|_| true);
     assert!(euston_tls::throwaway("example.com").is_ok());
 }
+
+/// Compiles only if a struct has exactly these fields.
+macro_rules! assert_fields {
+    ($($module:ident::$name:ident { $($field:ident: $type:ty),* })*) => {
+        $(const _: fn($($type),*) -> $module::$name = |$($field),*| $module::$name { $($field),* };)*
+    };
+}
+
+// These types are generated from WIT, so the check in `tests/checks` cannot see them.
+assert_fields! {
+    messaging::BrokerMessage { subject: String, body: Vec<u8>, reply_to: Option<String> }
+    llm::EmbeddingsResult { embeddings: Vec<Vec<f32>>, usage: llm::EmbeddingsUsage }
+    llm::EmbeddingsUsage { prompt_token_count: u32 }
+    llm::InferencingParams {
+        max_tokens: u32, repeat_penalty: f32, repeat_penalty_last_n_token_count: u32, temperature: f32, top_k: u32, top_p: f32
+    }
+    llm::InferencingResult { text: String, usage: llm::InferencingUsage }
+    llm::InferencingUsage { prompt_token_count: u32, generated_token_count: u32 }
+}
+
+const _: fn(llm::Error) -> Option<String> = |error| match error {
+    llm::Error::ModelNotSupported => None,
+    llm::Error::RuntimeError(text) | llm::Error::InvalidInput(text) => Some(text),
+};
