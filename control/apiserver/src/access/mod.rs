@@ -176,12 +176,9 @@ impl Access {
 
 /// The request's bearer token (RFC 6750).
 fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let (scheme, token) = headers
-        .get(AUTHORIZATION)?
-        .to_str()
-        .ok()?
-        .trim()
-        .split_once(' ')?;
+    // `HeaderValue::to_str` checks byte by byte, and a token has about a thousand.
+    let value = str::from_utf8(headers.get(AUTHORIZATION)?.as_bytes()).ok();
+    let (scheme, token) = value.filter(|v| v.is_ascii())?.trim().split_once(' ')?;
     let token = token.trim();
     (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty()).then_some(token)
 }
