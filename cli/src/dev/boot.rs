@@ -4,16 +4,14 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
-use axum::Router;
+use anyhow::{Context, ensure};
 use euston_agent::Agent;
-use euston_apiserver::{ApiServer, MASTERS};
+use euston_apiserver::ApiServer;
 use euston_heartbeat::HeartbeatConfig;
 use euston_images::NoPeers;
-use euston_join::JoinService;
 use euston_machine::data_dir::DataDir;
 use euston_machine::{kubeconfig, ports};
-use euston_plane::server::group::StoreGroup;
+use euston_plane::server::join_routes;
 use euston_plane::{Parts, Pki, Plane};
 use euston_supervisor::sandbox_host;
 use kube::Client;
@@ -24,6 +22,8 @@ use super::nodes;
 
 /// How long all pods of a node may take to stop.
 const AGENT_STOP: Duration = Duration::from_secs(5);
+/// How long a node may take to learn of a Service.
+const NODE_PORT_OPEN: Duration = Duration::from_secs(30);
 
 /// A running cluster.
 pub(crate) struct Cluster {
@@ -90,10 +90,8 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
             .map_or_else(HeartbeatConfig::one_process, |_| HeartbeatConfig::default()),
     };
     let routes = |api: &ApiServer, data: &euston_data_log::Service| {
-        let group = group.map(|store| Arc::new(StoreGroup(store, data.clone())));
-        let client = api.client("system:euston:join", &[MASTERS]);
-        let service = group.map(|group| JoinService::new(pki.authority.clone(), client, group));
-        service.map_or_else(Router::new, |service| service.router())
+        let routes = group.map(|store| join_routes(&pki, &store, api, data));
+        routes.unwrap_or_default()
     };
     let plane = Box::pin(Plane::start(config, &mut parts, routes)).await?;
     let agents = nodes::start(args, &place, &url, &pki, &runtime).await?;
@@ -113,6 +111,21 @@ impl Cluster {
         self.agents
             .first()
             .map_or((None, None), Agent::ingress_ports)
+    }
+
+    /// Waits until the first node has tried to listen on a node port.
+    ///
+    /// # Errors
+    /// When it could not.
+    pub(crate) async fn node_port_listening(&self, at: SocketAddr) -> anyhow::Result<()> {
+        let (http, https) = self.ingress_ports();
+        ensure!(
+            ![http, https].contains(&Some(at.port())),
+            "it is the port for Ingresses"
+        );
+        let agent = self.agents.first().context("there is no node")?;
+        let listening = tokio::time::timeout(NODE_PORT_OPEN, agent.node_port_listening(at)).await;
+        Ok(listening.context("the node has not opened it yet")??)
     }
 
     /// Stops the components in reverse order, so that each can still reach its dependencies while

@@ -108,7 +108,10 @@ async fn serve(
         if !quiet {
             output::text(&rolled_out.text(begun.elapsed()))?;
         }
-        summary.add(&cluster.admin, &applied, rolled_out).await?;
+        let unbound = summary.add(cluster, &applied, rolled_out).await?;
+        if !quiet {
+            output::warnings(&unbound);
+        }
     }
     match format {
         // One line, so that a reader knows when it has all of it.

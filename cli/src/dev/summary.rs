@@ -1,5 +1,6 @@
 //! What `dev` prints: where the cluster is, what runs, how to reach it.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -7,7 +8,6 @@ use anyhow::Context;
 use euston_client::Api;
 use euston_images::Pushed;
 use k8s_openapi::api::core::v1::Service;
-use kube::Client;
 use serde::Serialize;
 
 use super::args::DevArgs;
@@ -49,7 +49,7 @@ struct Node {
 }
 
 /// A Service that can be reached from outside.
-#[derive(Debug, PartialEq, Eq, Serialize)]
+#[derive(Debug, Serialize)]
 struct Reachable {
     name: String,
     namespace: String,
@@ -86,28 +86,48 @@ impl Summary {
         }
     }
 
-    /// Adds the Deployments and Services of the manifests.
+    /// Adds the Deployments and Services of the manifests. Returns a message for each node port that is not open.
     ///
     /// # Errors
     /// When a Service cannot be read.
     pub(crate) async fn add(
         &mut self,
-        client: &Client,
+        cluster: &Cluster,
         applied: &[Applied],
         rolled_out: RolledOut,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Vec<String>> {
+        let mut unbound = Vec::new();
         self.deployments = rolled_out.deployments;
         self.problems = rolled_out.problems;
         for service in applied.iter().filter(|a| a.kind == "Service") {
             let namespace = service.namespace.as_deref().unwrap_or("default");
-            let api: Api<Service> = Api::namespaced(client.clone(), namespace);
+            let api: Api<Service> = Api::namespaced(cluster.admin.clone(), namespace);
             let found = api
                 .get_opt(&service.name)
                 .await
                 .with_context(|| format!("cannot read the Service {}", service.name))?;
-            self.services.extend(found.as_ref().and_then(reachable));
+            let (name, mut urls) = (service.name.clone(), Vec::new());
+            for port in found.iter().flat_map(node_ports) {
+                let at = SocketAddr::from((DevArgs::node_address(1), port));
+                match cluster.node_port_listening(at).await {
+Ok(()) => urls.push(format!("http://{at}")),
+Err(error) => unbound.push(format!(
+                        "Service {namespace}/{name} is not served on port {port}: {error}; stop the program or cluster \
+                         that uses the port, or choose another nodePort"
+)),
+}
+            }
+            if !urls.is_empty() {
+                let namespace = namespace.to_owned();
+                self.services.push(Reachable {
+                    name,
+                    namespace,
+                    urls,
+                });
+            }
         }
-        Ok(())
+        self.problems.extend_from_slice(&unbound);
+        Ok(unbound)
     }
 
     /// What is known once the nodes are Ready.
@@ -174,24 +194,15 @@ impl Summary {
     }
 }
 
-fn reachable(service: &Service) -> Option<Reachable> {
-    let spec = service.spec.as_ref()?;
-    if !matches!(spec.type_.as_deref(), Some("NodePort" | "LoadBalancer")) {
-        return None;
-    }
-    let urls: Vec<String> = spec
-        .ports
-        .iter()
-        .flatten()
+/// The TCP node ports of a Service.
+fn node_ports(service: &Service) -> Vec<u16> {
+    let specs = service.spec.iter();
+    specs
+        .filter(|spec| matches!(spec.type_.as_deref(), Some("NodePort" | "LoadBalancer")))
+        .flat_map(|spec| spec.ports.iter().flatten())
         .filter(|p| p.protocol.as_deref().is_none_or(|p| p == "TCP"))
-        .filter_map(|p| p.node_port)
-        .map(|port| format!("http://{}:{port}", DevArgs::node_address(1)))
-        .collect();
-    (!urls.is_empty()).then(|| Reachable {
-        name: service.metadata.name.clone().unwrap_or_default(),
-        namespace: service.metadata.namespace.clone().unwrap_or_default(),
-        urls,
-    })
+        .filter_map(|p| p.node_port?.try_into().ok())
+        .collect()
 }
 
 /// A path for a shell: quoted where it holds anything that a shell might change.
@@ -211,28 +222,17 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn services_with_node_ports_have_urls() {
-        let check = |spec: Value, expect: Option<&[&str]>| {
+    fn only_tcp_node_ports_get_urls() {
+        let check = |spec: Value, expect: &[u16]| {
             let service: Service =
                 serde_json::from_value(json!({"metadata": {"name": "s"}, "spec": spec})).unwrap();
-            let urls = reachable(&service).map(|r| r.urls);
-            assert_eq!(
-                urls,
-                expect.map(|e| e.iter().map(|u| (*u).to_owned()).collect()),
-                "{spec}"
-            );
+            assert_eq!(node_ports(&service), expect, "{spec}");
         };
         let ports = json!([{"port": 80, "nodePort": 30080}, {"port": 53, "protocol": "UDP", "nodePort": 30053}]);
-        check(
-            json!({"type": "NodePort", "ports": ports}),
-            Some(&["http://127.0.0.1:30080"]),
-        );
-        check(
-            json!({"type": "LoadBalancer", "ports": ports}),
-            Some(&["http://127.0.0.1:30080"]),
-        );
-        check(json!({"type": "ClusterIP", "ports": [{"port": 80}]}), None);
-        check(json!({"type": "NodePort", "ports": [{"port": 80}]}), None);
+        check(json!({"type": "NodePort", "ports": ports}), &[30080]);
+        check(json!({"type": "LoadBalancer", "ports": ports}), &[30080]);
+        check(json!({"type": "ClusterIP", "ports": [{"port": 80}]}), &[]);
+        check(json!({"type": "NodePort", "ports": [{"port": 80}]}), &[]);
     }
 
     #[test]

@@ -43,6 +43,14 @@ impl Agent {
         self.network_sync.ports()
     }
 
+    /// Waits until the node has tried to listen on a Service's TCP node port.
+    ///
+    /// # Errors
+    /// When it could not. It keeps trying.
+    pub async fn node_port_listening(&self, at: SocketAddr) -> std::io::Result<()> {
+        self.node_ports.listening(at).await
+    }
+
     /// Completes when no other agent was found to run as this node. Immediately without [`AgentConfig::exclusive`].
     pub async fn confirmed(&self) {
         self.node.exclusivity.sole().await;

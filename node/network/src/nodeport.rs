@@ -24,7 +24,7 @@ use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -66,6 +66,7 @@ pub enum NodePortEvent {
 pub struct NodePorts {
     shutdown: CancellationToken,
     task: JoinHandle<()>,
+    attempts: watch::Receiver<Attempts>,
     connections: TaskTracker,
 }
 
@@ -86,14 +87,28 @@ impl NodePorts {
             net,
             events,
             open: AHashMap::new(),
+            attempts: watch::Sender::default(),
             connections: connections.clone(),
         };
+        let attempts = supervisor.attempts.subscribe();
         let task = tokio::spawn(supervisor.run(shutdown.clone()));
         Self {
             shutdown,
             task,
+            attempts,
             connections,
         }
+    }
+
+    /// Waits until a Service has the TCP port `at`, and the node has tried to listen on it.
+    ///
+    /// # Errors
+    /// That of the last attempt.
+    pub async fn listening(&self, at: SocketAddr) -> io::Result<()> {
+        let (port, mut attempts) = ((at, Use::Connections), self.attempts.clone());
+        let attempts = attempts.wait_for(|all| all.contains_key(&port)).await;
+        let outcome = attempts.map_err(io::Error::other)?[&port].clone();
+        outcome.map_err(|error| io::Error::new(error.kind(), error))
     }
 
     /// Completes when the last connection has ended, after [`Listeners::hand_over`](crate::Listeners::hand_over).
@@ -112,6 +127,8 @@ impl NodePorts {
 
 /// A port at one of the addresses, and what it is for.
 type Port = (SocketAddr, Use);
+/// The result of the last attempt to listen on each port that a Service has.
+type Attempts = AHashMap<Port, Result<(), Arc<io::Error>>>;
 
 struct Supervisor {
     config: NodePortsConfig,
@@ -119,6 +136,7 @@ struct Supervisor {
     events: mpsc::Sender<NodePortEvent>,
     limit: ConnectionLimit,
     open: AHashMap<Port, CancellationToken>,
+    attempts: watch::Sender<Attempts>,
     connections: TaskTracker,
 }
 
@@ -166,13 +184,16 @@ impl Supervisor {
             }
             keep
         });
+        self.attempts
+            .send_modify(|all| all.retain(|port, _| wanted.contains(port)));
         let mut all_open = true;
         for port in wanted {
             if self.open.contains_key(&port) {
                 continue;
             }
             let close = CancellationToken::new();
-            let event = match self.listen(port, close.clone()).await {
+            let outcome = self.listen(port, close.clone()).await.map_err(Arc::new);
+            let event = match &outcome {
                 Ok(()) => {
                     self.open.insert(port, close);
                     NodePortEvent::Opened(port.0.port())
@@ -192,6 +213,9 @@ impl Supervisor {
                 }
             };
             let _ = self.events.try_send(event);
+            self.attempts.send_modify(|all| {
+                all.insert(port, outcome);
+            });
         }
         all_open
     }
