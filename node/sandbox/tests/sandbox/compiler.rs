@@ -126,8 +126,12 @@ async fn what_the_other_process_compiles_runs() {
 /// Developers restart such guests often, so they must compile quickly.
 #[tokio::test]
 async fn usual_guests_need_no_other_process() {
+    assert_compiled_in_process(&["hello", "frontend", "wires", "streams"]).await;
+}
+
+pub(crate) async fn assert_compiled_in_process(guests: &[&str]) {
     let (runtime, _dir) = runtime(shell("exit 1"));
-    for name in ["hello", "frontend", "wires", "streams", "greet-c"] {
+    for name in guests {
         if let Some(wasm) = example_bytes(name) {
             let image = runtime.prepare(wasm).await;
             image.unwrap_or_else(|error| panic!("{name}: {error}"));

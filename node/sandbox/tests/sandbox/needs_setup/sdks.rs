@@ -1,4 +1,4 @@
-//! Guests that use the stock SDKs of Spin and wasmCloud.
+//! Guests that are built with the SDKs of Spin and wasmCloud, or with a C toolchain.
 
 use crate::common::{Recorder, ended, example, get, read, runtime, spec};
 use crate::keyvalue::Memory;
@@ -103,4 +103,9 @@ async fn a_wasmcloud_guest_uses_buckets_blobs_config_and_logging() {
         "{log}"
     );
     assert!(dir.path().join("blobs/jar/moved").is_file());
+}
+
+#[tokio::test]
+async fn a_c_guest_needs_no_compiler_process() {
+    crate::compiler::assert_compiled_in_process(&["greet-c"]).await;
 }
