@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Like `cargo test --no-fail-fast`, but runs the test programs concurrently and prints the time of each.
+# The default set uses it, because it must not need nextest.
 #
 #   tests/cargo-test.sh [ARGS OF cargo test...]       EUSTON_TEST_JOBS: programs at a time, default 2
 #
@@ -8,11 +9,8 @@
 set -euo pipefail
 shopt -s nullglob
 
-# These start clusters of processes. They are sensitive to load, and some of them use the same loopback addresses.
-exclusive=(
-    euston/dev euston/packaging euston-tests/e2e
-    raft-store-etcd/etcdctl raft-store-etcd/survival raft-store-peer/group
-)
+# These start clusters of processes, and keep the cores busy by themselves.
+exclusive=(euston/journeys)
 
 # record QUEUE PROGRAM ARGS...
 record() {
@@ -24,7 +22,7 @@ record() {
     name=$CARGO_PKG_NAME/${program%-*}
     [[ " ${exclusive[*]} " != *" $name "* ]] || group=exclusive
     # These tests wait for their clusters much of the time, so one per core would leave the cores idle.
-    [[ $name != euston-tests/e2e ]] || export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))}
+    [[ $name != euston/journeys ]] || export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))}
     job=$queue/$group/$program
     mkdir -p "$job"
     echo "$name" >"$job/name"
@@ -85,7 +83,7 @@ run_all 1 "$queue"/exclusive/* || status=101
 
 results=("$queue"/*/*/result)
 if ((${#results[@]})); then
-    printf '\nBuilt in %d s, tested in %d s:\n' "$build_seconds" $((SECONDS - build_seconds))
+    printf '\nTested in %d s:\n' $((SECONDS - build_seconds))
     sort -rn "${results[@]}"
 fi
 exit "$status"

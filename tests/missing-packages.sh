@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints, on one line, the Debian packages that the tests need and this machine lacks. tests/run.sh fetches everything else.
+# Prints, on one line, the Debian packages that `tests/run.sh --all` needs and this machine lacks. It fetches everything else.
 set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
 

@@ -1,56 +1,65 @@
-#!/bin/sh
-# Fetches the tools that tests use into target/tools, builds the guests, and tests the workspace.
+#!/usr/bin/env bash
+# Builds and runs the tests. See CONTRIBUTING.md for the two sets, and for running a single test.
 #
-#   tests/run.sh [ARGS OF cargo test...]
-#
-# It first names the system packages that are missing. A test whose prerequisite is missing is skipped
-# and listed at the end. With CI=true it fails.
-set -eu
+#   tests/run.sh                                       the default set; needs rustup and a C compiler
+#   tests/run.sh --all [ARGS OF cargo nextest run...]  also the tests that need outside tools, which it fetches, or root
+set -euo pipefail
 cd "$(dirname "$0")/.."
 
-EUSTON_SKIP_LOG=$(mktemp)
-export EUSTON_SKIP_LOG
-trap 'rm -f "$EUSTON_SKIP_LOG"' EXIT
-
-packages=$(tests/missing-packages.sh)
-if [ -n "$packages" ]; then
-    echo "MISSING system packages. On Debian, run: sudo apt-get update && sudo apt-get install $packages" | tee -a "$EUSTON_SKIP_LOG" >&2
-    [ "${CI:-}" != true ] || exit 1
+if (($#)) && [[ $1 != --all ]]; then
+    echo "usage: tests/run.sh [--all]" >&2
+    echo "For one test: cargo test -p PACKAGE [--test PROGRAM] NAME" >&2
+    exit 2
 fi
 if ! command -v cargo >/dev/null || ! command -v cc >/dev/null; then
     echo "The tests need Rust (https://rustup.rs) and a C compiler." >&2
     exit 1
 fi
-[ "$(id -u)" = 0 ] || echo "Without root, the tests that need a network namespace or a tmpfs may be skipped." >&2
 
-prepare() {
-    echo "--- $*"
-    timeout --foreground 900 "$@" && return
-    echo "FAILED $*" | tee -a "$EUSTON_SKIP_LOG" >&2
-    [ "${CI:-}" != true ]
+# shellcheck source=tests/background.sh
+. tests/background.sh
+export EUSTON_SKIP_LOG=$scratch/skipped
+status=0
+
+run_default() {
+    local targets=(--locked --workspace --tests) guests
+    mapfile -t guests <tests/default-guests.txt
+    in_background guests wasm-examples/build.sh "${guests[@]}"
+    cargo test --no-run "${targets[@]}"
+    wait_for guests
+    tests/cargo-test.sh "${targets[@]}" -- --skip needs_setup:: || status=$?
+    [[ ! -s $EUSTON_SKIP_LOG ]] || status=1
 }
 
-prepare tests/fetch-kubectl.sh
-prepare tests/fetch-etcd.sh
-prepare tests/fetch-databases.sh
-prepare tests/fetch-clients.sh
-prepare tests/fetch-s3.sh
-prepare tests/fetch-pebble.sh
-prepare tests/fetch-oidc.sh
-prepare tests/fetch-prometheus.sh
-prepare tests/fetch-browser.sh
-prepare tests/fetch-toolchains.sh all
-prepare wasm-examples/languages/build.sh c go assemblyscript javascript python spin_python
-wasm-examples/build.sh
+run_all() {
+    # `--test '*'` adds the programs with `test = false`.
+    local targets=(--locked --workspace --tests --test '*' --examples --features euston-tests/bench) packages
+    packages=$(tests/missing-packages.sh)
+    if [[ $packages ]]; then
+        echo "MISSING system packages. On Debian, run: sudo apt-get update && sudo apt-get install $packages" | tee -a "$EUSTON_SKIP_LOG" >&2
+        [[ ${CI:-} != true ]]
+    fi
+    in_background tools tests/fetch-tools.sh
+    in_background guests wasm-examples/build.sh
+    cargo test --no-run "${targets[@]}"
+    wait_for guests
+    wait_for tools || [[ ${CI:-} != true ]]
+    echo "Built after $SECONDS s."
+    # Most of the time goes to tests that wait for their clusters, so one per core would leave the cores idle.
+    export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) + 2))}
+    PATH=$PATH:$PWD/target/tools/nextest/bin cargo nextest run "${targets[@]}" "$@" || status=$?
+}
 
-# Always the whole workspace: a single package would get dependencies with other features, which are then built again.
-status=0
-tests/cargo-test.sh --locked --workspace --features euston-tests/bench "$@" || status=$?
+if (($#)); then
+    run_all "${@:2}"
+else
+    run_default
+fi
 
-if [ -s "$EUSTON_SKIP_LOG" ]; then
+if [[ -s $EUSTON_SKIP_LOG ]]; then
     printf '\nMissing prerequisites:\n'
     sort -u "$EUSTON_SKIP_LOG"
-elif [ "$status" = 0 ]; then
-    printf '\nNo test was skipped.\n'
+elif ((status == 0)); then
+    printf '\nPassed in %d s. No test was skipped.\n' "$SECONDS"
 fi
 exit "$status"

@@ -7,5 +7,5 @@ cd "$(dirname "$0")/.."
 
 wasm-examples/build.sh backend frontend
 # The same command as in shop.sh, which gives the reason.
-cargo build --locked --workspace --bin euston --test layering
+cargo build --locked --workspace --bin euston
 exec python3 wasm-examples/rush_hour.py "${CARGO_TARGET_DIR:-target}/debug/euston" "$@"

@@ -7,9 +7,9 @@ set -eu
 cd "$(dirname "$0")/.."
 
 wasm-examples/build.sh backend frontend packer
-# Built and then run by itself, so that Ctrl-C reaches Euston and not cargo. With a test, however small, dependencies have the
-# features that tests want, and tests/run.sh need not build them once more.
-cargo build --locked --workspace --bin euston --test layering
+# Built and then run by itself, so that Ctrl-C reaches Euston and not cargo. With --workspace, dependencies have the
+# features that tests use, so tests/run.sh reuses this build.
+cargo build --locked --workspace --bin euston
 exec "${CARGO_TARGET_DIR:-target}/debug/euston" dev \
     --image backend:v1=wasm-examples/dist/backend.wasm \
     --image frontend:v1=wasm-examples/dist/frontend.wasm \
