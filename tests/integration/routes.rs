@@ -257,10 +257,10 @@ async fn a_failure_after_the_status_code_is_recorded() {
 }
 
 #[tokio::test]
-async fn long_and_exempt_routes_need_no_seat() {
+async fn only_short_requests_need_a_seat() {
     let flows = [
         ("/short", Flow::Short, 429),
-        ("/traffic", Flow::Traffic, 429),
+        ("/traffic", Flow::Traffic, 200),
         ("/long", Flow::Long, 200),
         ("/exempt", Flow::Exempt, 200),
     ];

@@ -160,15 +160,17 @@ impl Chain<'_> {
     /// Waits for priority and fairness. Handlers call the API and other servers as `system:masters`, which needs no seat.
     async fn admit(&self, caller: &Caller, parts: &Parts) -> Result<Option<Ticket<'_>>> {
         let flow = self.route.flow;
-        let Some(fairness) = self.api.fairness.as_ref().filter(|_| flow != Flow::Exempt) else {
+        let is_exempt =
+            flow == Flow::Exempt || (flow == Flow::Traffic && caller.user().is_in(AUTHENTICATED));
+        let Some(fairness) = self.api.fairness.as_ref().filter(|_| !is_exempt) else {
             return Ok(None);
         };
         let request = fairness::Request {
             user: caller.user(),
             asked: self.attributes(parts, &caller.0.object),
             is_internal: false,
-            has_budget: flow != Flow::Traffic || !caller.user().is_in(AUTHENTICATED),
-            objects: (flow != Flow::Long).then_some(1),
+            has_budget: true,
+            objects: (flow == Flow::Short).then_some(1),
             wait_max: REQUEST_TIMEOUT / WAIT_DIVISOR,
         };
         let mut ticket = fairness.classify(&request)?;

@@ -78,7 +78,8 @@ impl Right {
 pub enum Flow {
     /// As a request for an object: it has a seat, the tenant's CPU budget and the request timeout.
     Short,
-    /// Application traffic, which a CPU budget would throttle. It has a seat, and the handler sets the timeout.
+    /// Application traffic, which a CPU budget would throttle, and which would fill all seats while its backend is slow. Only
+    /// anonymous callers are delayed. The handler limits concurrency and time.
     Traffic,
     /// A transfer, stream or long operation. The CPU budget can delay its start. The handler limits concurrency and time.
     Long,
