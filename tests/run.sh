@@ -32,8 +32,8 @@ run_default() {
 }
 
 run_all() {
-    # `--test '*'` adds the programs with `test = false`.
-    local targets=(--locked --workspace --tests --test '*' --examples --features euston-tests/bench) packages
+    # `--test '*'` includes the programs with `test = false`. Cargo would ignore it beside `--tests` or `--all-targets`.
+    local targets=(--locked --workspace --lib --bins --test '*' --examples --features euston-tests/bench) packages
     packages=$(tests/missing-packages.sh)
     if [[ $packages ]]; then
         echo "MISSING system packages. On Debian, run: sudo apt-get update && sudo apt-get install $packages" | tee -a "$EUSTON_SKIP_LOG" >&2
