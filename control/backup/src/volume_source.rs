@@ -76,7 +76,11 @@ impl VolumeSource {
     }
 
     /// Blocks. A volume that cannot be read is recorded as missing; only the output's failure is an error.
-    pub(crate) fn write(&self, writer: &mut Writer<impl Write>, volumes: Vec<Volume>) -> io::Result<()> {
+    pub(crate) fn write(
+        &self,
+        writer: &mut Writer<impl Write>,
+        volumes: Vec<Volume>,
+    ) -> io::Result<()> {
         let (runtime, mut unreachable) = (Handle::current(), HashMap::new());
         for (number, mut volume) in volumes.into_iter().enumerate() {
             let mut files = None;
