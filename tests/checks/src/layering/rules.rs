@@ -495,7 +495,7 @@ pub const ALLOWED_IN_TESTS: &[Rule] = &[
 pub const ONLY: &[Rule] = &[
     (
         "clap*",
-        &["euston", "euston-tests"],
+        &["euston", "euston-tests", "test-features"],
         "libraries take plain configuration, and no flags",
     ),
     (
