@@ -10,7 +10,7 @@ use kube::config::{Config, KubeConfigOptions};
 
 use crate::global::Global;
 use crate::sessions::{self, Session};
-use crate::{kubeconfig_file, proxy};
+use crate::{kubeconfig_file, proxy, retries};
 
 /// Where a client's configuration comes from.
 #[derive(Debug, PartialEq, Eq)]
@@ -198,7 +198,9 @@ async fn load(source: &Source, context: Option<&str>) -> anyhow::Result<Connecti
     config.proxy_url = proxy::choose(proxy_url.as_deref(), &config.cluster_url)
         .with_context(|| format!("cannot use the proxy for the kubeconfig {shown}"))?;
     let url = config.cluster_url.to_string();
+    config.default_retry = false;
     let client = Client::try_from(config)
+        .map(retries::add)
         .with_context(|| format!("cannot make a client from the kubeconfig {shown}"))?;
     Ok(Connection {
         context,

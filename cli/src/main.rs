@@ -42,6 +42,7 @@ mod project;
 mod proxy;
 mod registration;
 mod reload;
+mod retries;
 mod scheduling;
 mod secret;
 mod server;

@@ -78,7 +78,7 @@ pub(crate) async fn error_message(status: StatusCode, body: Body) -> String {
 }
 
 /// A streaming body. `kube` has no public constructor for one, but wraps the response of any service in it. It does not
-/// retry a request with such a body, where it would otherwise repeat one that got 503 for minutes.
+/// retry a request with such a body, where it would otherwise repeat one that got 503.
 pub(crate) async fn unrepeatable(chunks: Option<Chunks>) -> anyhow::Result<Body> {
     let mut body = Some(match chunks {
         Some(chunks) => BodyExt::boxed_unsync(StreamBody::new(chunks.map_ok(Frame::data))),

@@ -108,6 +108,9 @@ async fn servers_change_their_address_and_report_health_without_quorum() {
     })
     .await;
     assert_eq!(member(&list, "s3")["reachable"], false);
+    let refused = site.euston("s1", &["member", "lead", "s3"]).stderr;
+    let refused = String::from_utf8_lossy(&refused);
+    assert!(refused.contains("that server is unreachable"), "{refused}");
     let mut s3 = moved(&site, "s3", 13);
     has_moved(&site, "s3", 13, &client).await;
     let list = listed(&site, "s1", "all are healthy and up to date", |list| {

@@ -12,6 +12,14 @@ pub fn sentence(error: &anyhow::Error) -> String {
             text.push_str(&cause);
         }
     }
+    // kube's text for a refused request includes the debug form of the whole Status.
+    for cause in error.chain() {
+        if let Some(kube::Error::Api(status)) = cause.downcast_ref()
+            && !status.message.is_empty()
+        {
+            text = text.replace(&cause.to_string(), &status.message);
+        }
+    }
     text
 }
 
@@ -34,6 +42,13 @@ pub fn size(bytes: u64) -> String {
 mod tests {
     use super::*;
     use anyhow::Context;
+
+    #[test]
+    fn a_refused_request_is_described_by_the_servers_message() {
+        let status = kube::core::Status::failure("secrets is forbidden", "Forbidden");
+        let error = anyhow::Error::from(kube::Error::Api(status.into())).context("cannot list");
+        assert_eq!(sentence(&error), "cannot list: secrets is forbidden");
+    }
 
     #[test]
     fn sizes_read_well() {

@@ -9,8 +9,10 @@ use tokio::time::{sleep, timeout};
 
 /// How long a listing waits for the group to confirm it. After that, it shows the local state.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
-/// Between checks of whether a compaction has freed its memory.
-const SWEEP_POLL: Duration = Duration::from_millis(10);
+/// Between checks of the store's status.
+const POLL: Duration = Duration::from_millis(10);
+/// For a server that has just started to be seen as reachable.
+const RECONNECT_WITHIN: Duration = Duration::from_secs(3);
 
 /// The group that a store is a member of, and the data log, whose members follow it.
 pub(super) struct StoreGroup(pub(super) Store, pub(super) euston_data_log::Service);
@@ -51,7 +53,7 @@ impl StoreGroup {
         }
         let swept = async {
             while store.status().db_bytes > quota {
-                sleep(SWEEP_POLL).await;
+                sleep(POLL).await;
             }
         };
         let swept = timeout(store.request_timeout(), swept).await;
@@ -155,6 +157,17 @@ impl Group for StoreGroup {
     }
 
     async fn move_leader(&self, to: GroupId) -> Result<(), GroupError> {
+        // The leader accepts no write during a transfer, so one that cannot succeed must not start.
+        let is_lost = |status: &raft_store::MemberStatus| status.id == to.0 && !status.reachable;
+        let reachable = async {
+            while self.0.member_statuses().iter().any(is_lost) {
+                sleep(POLL).await;
+            }
+        };
+        if timeout(RECONNECT_WITHIN, reachable).await.is_err() {
+            let why = "that server is unreachable; choose a healthy one from `euston member list`";
+            return Err(GroupError::Refused(why.to_owned()));
+        }
         self.0.move_leader(to.0).await.map_err(group_error)
     }
 }

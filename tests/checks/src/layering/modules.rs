@@ -77,6 +77,7 @@ fn the_command_line_imports_only_lower_layers() {
                 "parse",
                 "partial_file",
                 "proxy",
+                "retries",
                 "sessions",
             ],
         ],
