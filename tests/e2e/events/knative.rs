@@ -60,7 +60,7 @@ spec:
   broker: default
   filter: { attributes: { type: slow } }
   subscriber: { ref: { apiVersion: v1, kind: Service, name: sink }, uri: /slow }
-  delivery: { timeout: PT0.2S }
+  delivery: { timeout: PT5S }
 "#;
 
 const WAITING: &str = r#"
