@@ -2,7 +2,6 @@
 
 mod acme;
 mod agent;
-mod allocator;
 mod api_options;
 mod app;
 mod args;
@@ -65,9 +64,6 @@ use euston_machine::{systemd, telemetry};
 use euston_supervisor::reload::{Inheritance, Invocation};
 use euston_supervisor::{protocol, sandbox_host};
 use node_plan::Flags;
-
-#[global_allocator]
-static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 #[allow(unsafe_code)] // see SAFETY
 fn main() -> ExitCode {

@@ -71,7 +71,6 @@ fn the_command_line_imports_only_lower_layers() {
                 "scheduling",
             ],
             &[
-                "allocator",
                 "download",
                 "output",
                 "parse",

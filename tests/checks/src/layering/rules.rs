@@ -97,6 +97,7 @@ pub const ALLOWED: &[Rule] = &[
         &[],
         "the platform layer is the lowest layer",
     ),
+    ("euston-allocator", &[], "it runs below all other code"),
     ("euston-trust", &[], "every TLS client may use it"),
     ("euston-retry", &[], "every crate that retries may use it"),
     (
@@ -493,6 +494,11 @@ pub const ALLOWED_IN_TESTS: &[Rule] = &[
 
 /// An external package, and the only crates that may depend on it.
 pub const ONLY: &[Rule] = &[
+    (
+        "euston-allocator",
+        &["euston"],
+        "linking it sets the allocator of the whole program",
+    ),
     (
         "clap*",
         &["euston", "euston-tests", "test-features"],

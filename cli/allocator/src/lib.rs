@@ -3,7 +3,10 @@
 //! glibc's allocator keeps a heap per thread, and returns little memory after a burst of pods with many small allocations on many
 //! threads. mimalloc does better, but hands out all free blocks of a page before it reuses one, so most blocks have left the CPU's
 //! caches by then. The cache here returns the block that was freed last.
+//!
+//! Linking this crate installs it. It is a crate of its own so that debug builds can optimise it.
 
+#![doc(hidden)]
 #![allow(unsafe_code)] // see SAFETY
 
 use mimalloc::MiMalloc;
@@ -29,7 +32,7 @@ unsafe extern "C" {
 }
 
 /// Returns free pages to the system at intervals. mimalloc does so only while it allocates, so an idle process would keep them.
-pub(crate) async fn release_free_pages() {
+pub async fn release_free_pages() {
     loop {
         tokio::time::sleep(RELEASE_INTERVAL).await;
         mi_collect(true);
@@ -123,7 +126,10 @@ impl Drop for Cache {
     }
 }
 
-pub(crate) struct Allocator;
+struct Allocator;
+
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;
 
 // SAFETY: a block of a cached class always comes from mimalloc with that class's layout, which satisfies every layout of the class.
 // It belongs either to one caller or to one bin. Nothing here panics or calls the global allocator, and the standard library's
