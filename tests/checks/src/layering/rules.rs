@@ -100,6 +100,7 @@ pub const ALLOWED: &[Rule] = &[
     ("euston-allocator", &[], "it runs below all other code"),
     ("euston-trust", &[], "every TLS client may use it"),
     ("euston-retry", &[], "every crate that retries may use it"),
+    ("euston-shares", &[], "every crate with a pool may use it"),
     (
         "euston-link",
         &["euston-tls"],
@@ -461,7 +462,7 @@ pub const ALLOWED: &[Rule] = &[
 ];
 
 /// Workspace crates that need no entry in a row of [`ALLOWED`]. [`NEVER`] still applies.
-pub const SHARED: &[&str] = &["euston-retry", "test-support"];
+pub const SHARED: &[&str] = &["euston-retry", "euston-shares", "test-support"];
 
 /// A crate, and further workspace crates that it may have as dev-dependencies.
 pub const ALLOWED_IN_TESTS: &[Rule] = &[
