@@ -223,7 +223,8 @@ impl Supervisor {
         raft_store::Config {
             start,
             files: true,
-            tick: control.tick,
+            // Four heartbeats per election timeout, as in the control plane.
+            tick: 2 * control.tick,
             snapshot_log_bytes: control.snapshot_log_bytes,
             election_timeout: control.election_timeout.max(Some(election_timeout)),
             request_bytes_max: 2 * CHUNK_BYTES,

@@ -86,10 +86,11 @@ impl Network {
         }
     }
 
-    /// A network with the same configuration and port.
+    /// A network with the same configuration, port and runtime.
     pub(crate) fn new_secondary(&self) -> Self {
         Self {
             is_secondary: true,
+            runtime: self.runtime.clone(),
             ..Self::new(self.config.clone(), self.address)
         }
     }

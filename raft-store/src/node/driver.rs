@@ -122,8 +122,7 @@ impl Driver {
         let now = Instant::now();
         if now >= self.next_tick {
             self.next_tick = now + self.parts.config.tick;
-            self.check_space(now);
-            self.parts.core.tick(now - self.began);
+            self.tick(now);
         }
         if shutdown {
             // Finish the pending requests that need no other member.
@@ -144,6 +143,11 @@ impl Driver {
             None => self.snapshot_if_due()?,
         }
         Ok(())
+    }
+
+    fn tick(&mut self, now: Instant) {
+        self.check_space(now);
+        self.parts.core.tick(now - self.began);
     }
 
     /// Ends the state of a full disk once the reserve fits again.
@@ -193,15 +197,22 @@ impl Driver {
     fn receive(&mut self) -> Result<bool, StopCause> {
         if self.taken.is_empty() {
             let core = &self.parts.core;
+            let deferred = core.deferrable_ticks();
+            let wake_at = self.next_tick + self.parts.config.tick * deferred;
             let (until, enough) = match core.patience() {
                 _ if core.is_sweeping() => (self.began, 1),
-                Some(patience) => (
-                    self.next_tick.min(self.began + patience.until),
-                    patience.enough,
-                ),
-                None => (self.next_tick, 1),
+                Some(patience) => (wake_at.min(self.began + patience.until), patience.enough),
+                None => (wake_at, 1),
             };
             self.taken = self.parts.inbox.take(until, enough);
+            // Before the requests, which arrived later. The count is bounded, so a paused process starts no election.
+            let now = Instant::now();
+            for _ in 0..deferred {
+                if now >= self.next_tick {
+                    self.next_tick += self.parts.config.tick;
+                    self.tick(now);
+                }
+            }
         }
         self.parts.core.at(self.began.elapsed());
         let mut bytes = 0;

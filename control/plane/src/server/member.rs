@@ -1,7 +1,7 @@
 //! This server's member of the replicated store, and its network to the others.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -10,6 +10,7 @@ use euston_machine::data_dir::DataDir;
 use euston_tls::{ClientAuth, PeerIdentity};
 use raft_store::{Error, Start, Store};
 use raft_store_peer::{Caller, PeerConfig, PeerNetwork, PeerTls, SharedPort};
+use tokio::runtime::{Builder, Runtime};
 
 use super::config::TuneStore;
 use crate::plane::{Pki, SERVERS};
@@ -18,6 +19,13 @@ use crate::plane::{Pki, SERVERS};
 const STILL_WAITING: Duration = Duration::from_secs(10);
 /// The delay between retries while the group has no leader or a learner has not caught up.
 const AGAIN: Duration = Duration::from_millis(200);
+
+/// The thread of the peer network. Raft's messages do not queue behind API requests there, and wake no second worker.
+static PEER_RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
+    let mut builder = Builder::new_multi_thread();
+    builder.worker_threads(1).thread_name("raft-peers");
+    builder.enable_all().build()
+});
 
 /// A running member.
 pub(crate) struct Member {
@@ -56,8 +64,10 @@ impl Member {
             ..PeerConfig::new(listen)
         };
         peers.allow_for(&config);
-        let network = PeerNetwork::listen(peers)
-            .await
+        let network = (PEER_RUNTIME.as_ref())
+            .context("cannot start the thread of the peer network")?
+            .spawn(PeerNetwork::listen(peers))
+            .await?
             .context("cannot listen for peers; choose another port with --peer-port")?;
         let store = Box::pin(Store::open_in_group(config, network.transport()))
             .await

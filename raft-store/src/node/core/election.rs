@@ -10,7 +10,9 @@
 
 use std::time::Duration;
 
-use super::{Core, Disk, Outlet};
+use raft::StateRole;
+
+use super::{Core, Disk, HEARTBEAT_TICKS, Outlet};
 
 /// For this many ticks after hearing from a leader, members refuse to vote for another. A leader
 /// without a quorum steps down after as many.
@@ -45,6 +47,21 @@ pub(super) fn patience(
 }
 
 impl<D: Disk, O: Outlet> Core<D, O> {
+    /// How many of the next ticks can wait for the following tick or message, because they cause no heartbeat and no election.
+    pub(in crate::node) fn deferrable_ticks(&self) -> u32 {
+        let raft = &self.raft.raft;
+        let ticks = match raft.state {
+            StateRole::Leader if raft.lead_transferee.is_none() => {
+                (HEARTBEAT_TICKS - 1).saturating_sub(raft.heartbeat_elapsed())
+            }
+            StateRole::Follower if raft.leader_id != 0 => {
+                (HEARTBEAT_TICKS + 1).saturating_sub(raft.election_elapsed)
+            }
+            _ => 0,
+        };
+        ticks as u32
+    }
+
     /// Ticks Raft, with its election clock slowed down so that [`LEASE_TICKS`] last as long as the current timeout.
     pub(super) fn tick_raft(&mut self) {
         let raft = &mut self.raft.raft;
