@@ -67,6 +67,7 @@ impl Sources {
                     meta.uid.clone(),
                     meta.deletion_timestamp.is_some(),
                     pod.has_ended(),
+                    pod.is_ready(),
                 )
             };
             old.is_alike(new)
@@ -179,7 +180,9 @@ impl Sources {
         if bound.has_ended() {
             status.phase = of_api.phase;
         }
-        status.conditions = Some(bound.others_conditions().to_vec());
+        // The next process keeps a ready pod in its Services while it starts again.
+        let others = bound.others_conditions().iter().cloned();
+        status.conditions = Some(others.chain(bound.ready_condition()).collect());
         pod.status = Some(status);
         pod
     }

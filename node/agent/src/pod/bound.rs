@@ -5,7 +5,7 @@
 //! replicas share one copy of their spec, labels and owners, and the status is kept as JSON until a
 //! worker takes it over. [`BoundPod::whole`] reassembles a `Pod`.
 
-use crate::pod::conditions::{NODE_STOPPING, READY, is_always_ours};
+use crate::pod::conditions::{NODE_STOPPING, READY, ReportedCondition, is_always_ours};
 use crate::pod::desired::DesiredState;
 use ahash::{AHashMap, RandomState};
 use euston_heartbeat::{FencingDelay, requires_fencing};
@@ -29,7 +29,8 @@ pub(crate) struct BoundPod {
     ended: bool,
     /// The servers marked it not ready after missing this node's heartbeats.
     missed: bool,
-    ready: bool,
+    /// Its `Ready` condition, if that is true.
+    ready: Option<ReportedCondition>,
     /// It was ready until its node stopped.
     withdrawn: bool,
     /// Conditions that others than this node may have written.
@@ -79,7 +80,9 @@ impl BoundPod {
         Self {
             ended: matches!(phase, Some("Succeeded" | "Failed")),
             missed: reason == Some("NodeNotReady"),
-            ready: ready.is_some_and(|ready| ready.status == "True"),
+            ready: ready
+                .filter(|ready| ready.status == "True")
+                .and_then(ReportedCondition::of),
             withdrawn: reason == Some(NODE_STOPPING),
             others: conditions
                 .filter(|condition| !is_always_ours(&condition.type_))
@@ -169,7 +172,12 @@ impl BoundPod {
 
     /// Whether the API says that it is ready.
     pub(crate) fn is_ready(&self) -> bool {
-        self.ready
+        self.ready.is_some()
+    }
+
+    /// Its `Ready` condition in the API, if that is true.
+    pub(crate) fn ready_condition(&self) -> Option<PodCondition> {
+        self.ready.map(ReportedCondition::condition)
     }
 
     /// Whether it was ready until an announced stop of this node.

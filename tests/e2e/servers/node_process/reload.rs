@@ -160,3 +160,27 @@ async fn a_reload_that_fails_says_why_and_the_old_binary_keeps_serving() {
     traffic.went_on("a reload that works").await;
     traffic.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pod_stays_ready_through_a_reload_while_no_server_responds() {
+    let host = Installation::new();
+    let (server, _agent) = (host.server(&json!({})), host.agent());
+    host.run(("w1", "hello"), 30_001, on("w1"), slow_probe())
+        .await;
+    let before = host.readiness("w1").await;
+    let traffic = Traffic::begin(&[host.url(101, 30_001).await]);
+
+    kill_process(Pid::from_child(&server.child), Signal::STOP).unwrap();
+    let reloaded = host.reload("w1").await;
+    kill_process(Pid::from_child(&server.child), Signal::CONT).unwrap();
+    reloaded.unwrap();
+    let client = server.client().await;
+    crate::harness::events::until_object(&client, "/api/v1/namespaces/default/pods", |list| {
+        let container = &list["items"][0]["status"]["containerStatuses"][0];
+        container["ready"] == true && container["restartCount"] == 1
+    })
+    .await;
+    traffic.went_on("the reload").await;
+    traffic.end().await;
+    assert_eq!(host.readiness("w1").await, before);
+}
