@@ -1,6 +1,5 @@
 //! Records core/v1 Events without blocking the caller.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,9 +16,10 @@ use tracing::{debug, warn};
 use crate::api::Api;
 use crate::errors;
 use crate::event_log::{EventLog, Occurrence, Write};
+use crate::round_robin::RoundRobin;
 
-/// Queued occurrences of either type: about 4 MB. Beyond this the oldest is dropped and counted,
-/// because Events are best effort.
+/// Queued occurrences of either type: about 4 MB. Beyond this the oldest of the busiest namespace is
+/// dropped and counted, because Events are best effort.
 const QUEUE_MAX: usize = 8192;
 
 /// Writes in flight. Few, so that Events do not compete with other requests.
@@ -73,9 +73,9 @@ pub fn reference<K: Resource<DynamicType = ()>>(object: &K) -> ObjectReference {
 
 #[derive(Default)]
 struct Queue {
-    warnings: VecDeque<Occurrence>,
+    warnings: RoundRobin<Occurrence>,
     /// All others.
-    waiting: VecDeque<Occurrence>,
+    waiting: RoundRobin<Occurrence>,
     dropped: u64,
     closed: bool,
 }
@@ -87,22 +87,16 @@ impl Queue {
             EventType::Normal => &mut self.waiting,
         };
         if queue.len() >= QUEUE_MAX {
-            queue.pop_front();
+            queue.evict();
             self.dropped += 1;
         }
-        queue.push_back(occurrence);
+        let namespace = occurrence.about.namespace.as_deref().map(Arc::from);
+        queue.push(namespace, occurrence);
     }
 
     fn take(&mut self) -> Vec<Occurrence> {
-        let warnings = self.warnings.len().min(ROUND_MAX);
-        let others = self.waiting.len().min(ROUND_MAX - warnings);
-        let warnings = self.warnings.drain(..warnings);
-        let taken = warnings.chain(self.waiting.drain(..others)).collect();
-        if self.waiting.is_empty() {
-            // Release the capacity that a burst allocated.
-            self.waiting.shrink_to(ROUND_MAX);
-        }
-        taken
+        let next = || self.warnings.pop().or_else(|| self.waiting.pop());
+        std::iter::from_fn(next).take(ROUND_MAX).collect()
     }
 }
 

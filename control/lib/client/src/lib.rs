@@ -22,6 +22,7 @@ pub mod pods;
 mod queue;
 mod queue_metrics;
 mod reflector;
+mod round_robin;
 mod store;
 mod workers;
 

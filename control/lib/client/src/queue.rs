@@ -1,8 +1,9 @@
 //! The queue of keys between event handlers and reconcilers.
 
+use std::any::Any;
 use std::cmp::{Ordering, Reverse};
 use std::collections::hash_map::Entry;
-use std::collections::{BinaryHeap, HashMap as StdHashMap, VecDeque};
+use std::collections::{BinaryHeap, HashMap as StdHashMap};
 use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::key::ObjectKey;
 use crate::queue_metrics::{self, Backlog, Probe, Series};
+use crate::round_robin::{Group, RoundRobin};
 
 type HashMap<K, V> = StdHashMap<K, V, RandomState>;
 
@@ -63,7 +66,8 @@ impl<K> Ord for Delayed<K> {
 }
 
 struct State<K> {
-    ready: VecDeque<K>,
+    ready: RoundRobin<K>,
+    group_of: fn(&K) -> Group,
     // Keys in `ready`, and keys added while a worker has them, with the time of the addition.
     dirty: HashMap<K, Instant>,
     // Claimed keys, with the time of the claim.
@@ -111,7 +115,8 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
     #[must_use]
     pub fn new(limit: RateLimit) -> Self {
         let state = State {
-            ready: VecDeque::new(),
+            ready: RoundRobin::default(),
+            group_of: |_| None,
             dirty: HashMap::default(),
             processing: HashMap::default(),
             delayed: BinaryHeap::new(),
@@ -127,6 +132,22 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
                 wake: Notify::new(),
                 limit,
             }),
+        }
+    }
+
+    /// Makes namespaces take turns, if the keys are [`ObjectKey`]s.
+    pub(crate) fn share_between_namespaces(&self)
+    where
+        K: 'static,
+    {
+        let mut state = self.inner.state.lock();
+        state.group_of = |key| {
+            let key = (key as &dyn Any).downcast_ref::<ObjectKey>()?;
+            Some(key.namespace.clone())
+        };
+        let mut earlier = std::mem::take(&mut state.ready);
+        while let Some(key) = earlier.pop() {
+            state.push(key);
         }
     }
 
@@ -216,7 +237,7 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
     pub fn close(&self) {
         let mut state = self.inner.state.lock();
         state.closed = true;
-        state.ready.clear();
+        state.ready = RoundRobin::default();
         state.delayed.clear();
         state.due.clear();
         drop(state);
@@ -237,7 +258,7 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
                     self.inner.wake.notify_one();
                     return None;
                 }
-                if let Some(key) = state.ready.pop_front() {
+                if let Some(key) = state.ready.pop() {
                     if let Some(added) = state.dirty.remove(&key)
                         && let Some(series) = &state.series
                     {
@@ -278,8 +299,12 @@ impl<K: Clone + Eq + Hash> State<K> {
         if self.processing.contains_key(&key) {
             return false;
         }
-        self.ready.push_back(key);
+        self.push(key);
         true
+    }
+
+    fn push(&mut self, key: K) {
+        self.ready.push((self.group_of)(&key), key);
     }
 
     /// Moves delayed keys whose time has come into `ready`.
@@ -324,7 +349,7 @@ impl<K: Clone + Eq + Hash> Drop for Claim<K> {
                 .observe(claimed.elapsed().as_secs_f64());
         }
         if state.dirty.contains_key(&self.key) && !state.closed {
-            state.ready.push_back(self.key.clone());
+            state.push(self.key.clone());
             drop(state);
             self.queue.inner.wake.notify_one();
         }
@@ -477,5 +502,16 @@ mod tests {
         let seen = seen.lock();
         assert_eq!(seen.len(), 50);
         assert!(seen.values().all(|(busy, count)| !busy && *count >= 1));
+    }
+
+    #[tokio::test]
+    async fn the_backlog_of_a_namespace_does_not_delay_another() {
+        let queue = WorkQueue::default();
+        (0..100).for_each(|n| queue.add(ObjectKey::new("greedy", &n.to_string())));
+        queue.add(ObjectKey::new("quiet", "web"));
+        queue.share_between_namespaces();
+        for name in ["0", "web", "1"] {
+            assert_eq!(&*queue.next().await.unwrap().key().name, name);
+        }
     }
 }

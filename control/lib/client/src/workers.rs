@@ -71,6 +71,7 @@ async fn run_boxed<K>(
     K: Clone + Eq + Hash + Debug + Send + Sync + 'static,
 {
     let _probe = queue.instrument(name);
+    queue.share_between_namespaces();
     let mut loops = JoinSet::new();
     for _ in 0..workers {
         let (queue, shutdown, reconcile) = (queue.clone(), shutdown.clone(), reconcile.clone());
