@@ -50,7 +50,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::context::TokioContext;
 use tokio_util::sync::CancellationToken;
@@ -429,7 +429,7 @@ fn worker_context(
         standby_logs: StandbyLogs::default(),
         recent_logs: Arc::default(),
         events: events.clone(),
-        starts: Semaphore::new(launch::STARTS_MAX),
+        starts: euston_shares::Pool::new(launch::STARTS_MAX),
     };
     Ok(WorkerContext {
         config: config.clone(),

@@ -2,13 +2,14 @@
 
 use ahash::AHashMap;
 use euston_client::{errors, patch_status};
+use euston_shares::{Pool, Tenant};
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use kube::api::Patch;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 
 /// Patches in flight: enough that a thousand pods become Ready within a second over a round trip of
 /// tens of milliseconds. More would only queue up in the API server.
@@ -50,9 +51,9 @@ struct Inner {
     client: kube::Client,
     /// Pods with a status that is being sent.
     entries: Mutex<AHashMap<Arc<str>, Entry>>,
-    permits: Semaphore,
+    permits: Pool,
     /// Taken first, by pods that have restarted.
-    turns: Semaphore,
+    turns: Pool,
 }
 
 impl StatusWriter {
@@ -61,8 +62,8 @@ impl StatusWriter {
             inner: Arc::new(Inner {
                 client,
                 entries: Mutex::default(),
-                permits: Semaphore::new(IN_FLIGHT_MAX),
-                turns: Semaphore::new(RESTARTED_MAX),
+                permits: Pool::new(IN_FLIGHT_MAX),
+                turns: Pool::new(RESTARTED_MAX),
             }),
         }
     }
@@ -100,6 +101,7 @@ impl StatusWriter {
 
 impl Inner {
     async fn send(self: Arc<Self>, id: PodId) {
+        let tenant = Tenant::namespace(id.namespace.clone());
         let mut backoff = euston_retry::Backoff::exact(RETRY_FIRST, RETRY_MOST);
         loop {
             let restarted = {
@@ -116,12 +118,12 @@ impl Inner {
                 restarted
             };
             let turn = match restarted {
-                true => Some(self.turns.acquire().await),
+                true => Some(self.turns.acquire(&tenant, 1).await),
                 false => None,
             };
             // Take the status after the wait, when it is the newest, so that a pod that starts in a
-            // burst is written once. The semaphore is never closed.
-            let permit = self.permits.acquire().await;
+            // burst is written once.
+            let permit = self.permits.acquire(&tenant, 1).await;
             let taken = self.entries.lock().get_mut(&id.uid).and_then(|entry| {
                 let status = entry.next.take()?;
                 Some((status, std::mem::take(&mut entry.gone)))
@@ -201,15 +203,20 @@ mod tests {
     use tokio::time::Instant;
 
     #[tokio::test(start_paused = true)]
-    async fn who_starts_does_not_wait_behind_a_thousand_that_crash() {
+    async fn a_new_pod_does_not_wait_behind_crashing_pods_or_another_namespace() {
+        check_beside_a_thousand_pods("shop", 1).await;
+        check_beside_a_thousand_pods("greedy", 0).await;
+    }
+
+    async fn check_beside_a_thousand_pods(namespace: &str, restarts: i32) {
         let server = tower::service_fn(|_: http::Request<Body>| async {
             tokio::time::sleep(Duration::from_secs(1)).await;
             Ok::<_, Infallible>(http::Response::new(Empty::<Bytes>::new()))
         });
         let writer = StatusWriter::new(kube::Client::new(server, "default"));
-        let submit = |uid: String, restart_count| {
+        let submit = |namespace: &str, uid: String, restart_count| {
             let id = PodId {
-                namespace: "shop".into(),
+                namespace: namespace.into(),
                 name: uid.as_str().into(),
                 uid: uid.into(),
             };
@@ -224,11 +231,11 @@ mod tests {
             writer.submit(&id, status, Vec::new());
         };
         for n in 0..1000 {
-            submit(format!("crashes-{n}"), 1);
+            submit(namespace, format!("other-{n}"), restarts);
         }
         tokio::task::yield_now().await;
         let begun = Instant::now();
-        submit("starts".to_owned(), 0);
+        submit("shop", "starts".to_owned(), 0);
         writer.settled("starts", Duration::from_secs(60)).await;
         assert_eq!(begun.elapsed().as_secs(), 1);
     }

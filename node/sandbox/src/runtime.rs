@@ -25,6 +25,7 @@ use crate::spec::ContainerSpec;
 use crate::tally::{RuntimeMetrics, RuntimeUsage};
 use crate::trim::Trimmer;
 use bytes::Bytes;
+use euston_shares::Tenant;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -74,6 +75,8 @@ impl RuntimeConfig {
 pub struct Runtime {
     inner: Arc<Host>,
     source: Option<Arc<dyn CodeSource>>,
+    /// Compilations count towards its share.
+    tenant: Tenant,
 }
 
 /// What containers need of the runtime.
@@ -157,6 +160,7 @@ impl Runtime {
         tracing::info!("sandboxes of this node: {plan}");
         Ok(Self {
             source: None,
+            tenant: Tenant::CLUSTER,
             inner: Arc::new(Host {
                 node_memory,
                 node_files: Arc::new(NodeFiles::detect()),
@@ -185,8 +189,18 @@ impl Runtime {
     #[must_use]
     pub fn with_code_source(&self, source: Arc<dyn CodeSource>) -> Self {
         Self {
-            inner: Arc::clone(&self.inner),
             source: Some(source),
+            ..self.clone()
+        }
+    }
+
+    /// The same runtime, whose compilations count towards the share of `tenant`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_tenant(&self, tenant: &Tenant) -> Self {
+        Self {
+            tenant: tenant.clone(),
+            ..self.clone()
         }
     }
 
@@ -278,7 +292,7 @@ impl Runtime {
         if wasm.len() < baseline::WASM_BYTES_MIN || host.refusals.of(&digest).is_some() {
             return None;
         }
-        let _turn = host.compiling.turn(CompileCost::Some).await;
+        let _turn = host.compiling.turn(&self.tenant, CompileCost::Some).await;
         let (owned, binary, described) = (Arc::clone(host), wasm.clone(), info.clone());
         let compile = move || {
             let (compiler, in_use) = (owned.compiler.as_ref(), |digest: &str| owned.in_use(digest));
@@ -289,14 +303,19 @@ impl Runtime {
         };
         let log = |error: &_| tracing::debug!(%error, "the baseline compiler rejects an image");
         let image = Arc::new(host.blocking(compile).await.inspect_err(log).ok()??);
-        let (weak, source) = (Arc::downgrade(host), self.source.clone());
+        let (weak, source, tenant) = (
+            Arc::downgrade(host),
+            self.source.clone(),
+            self.tenant.clone(),
+        );
         let (waiting, wasm, info) = (Arc::downgrade(&image), wasm.clone(), info.clone());
         host.spawn(async move {
             tokio::time::sleep(OPTIMIZE_AFTER).await;
             let Some(inner) = weak.upgrade().filter(|_| waiting.strong_count() > 0) else {
                 return;
             };
-            let optimized = Self { inner, source }.optimized(wasm, info, digest).await;
+            let runtime = Self { inner, source, tenant };
+            let optimized = runtime.optimized(wasm, info, digest).await;
             match (optimized, waiting.upgrade()) {
                 (Ok(optimized), Some(image)) => image.switch_to(optimized),
                 (Ok(_), None) => {}
@@ -362,6 +381,7 @@ impl Runtime {
         {
             return Ok(code);
         }
+        let _turn = host.compiling.turn(&self.tenant, effort).await;
         host.compile(wasm, digest, component, effort, need).await
     }
 
@@ -493,7 +513,7 @@ impl Host {
         Some(code)
     }
 
-    /// Compiles a binary when it is its turn.
+    /// Compiles a binary. The caller holds a turn.
     async fn compile(
         self: &Arc<Self>,
         wasm: Bytes,
@@ -502,7 +522,6 @@ impl Host {
         effort: CompileCost,
         need: Need,
     ) -> Result<Code, ImageError> {
-        let _turn = self.compiling.turn(effort).await;
         let host = Arc::clone(self);
         let compile = move || {
             let job = Job {

@@ -6,6 +6,7 @@ use super::store::{BUNDLE, FILES};
 use super::unpacked::Program;
 use super::{Images, Shared};
 use euston_runtime::disk::on_disk;
+use euston_shares::Tenant;
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +44,7 @@ impl Shared {
                 self.compile_bundle(&stored.content).await;
                 continue;
             }
-            let _room = self.room.take(stored.bytes).await;
+            let _room = self.room.take(&Tenant::CLUSTER, stored.bytes).await;
             let Some(wasm) = self.store.read(&stored.content).await else {
                 continue;
             };
@@ -59,7 +60,10 @@ impl Shared {
             return;
         };
         for program in Program::defaults(&unpacked.bundle) {
-            let _room = self.room.take(program.bytes(&unpacked.bundle)).await;
+            let _room = self
+                .room
+                .take(&Tenant::CLUSTER, program.bytes(&unpacked.bundle))
+                .await;
             let unpacked = unpacked.clone();
             if let Ok(Ok(wasm)) = on_disk(move || program.read(&unpacked.bundle)).await
                 && let Err(error) = self.runtime.compile_ahead(wasm).await

@@ -9,6 +9,7 @@ use crate::pod::state::HoldReason;
 use crate::volumes::tree;
 use euston_images::Reference;
 use euston_runtime::disk::on_disk;
+use euston_shares::Tenant;
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -48,7 +49,7 @@ impl Images {
         }
         pod.record("Pulling", format!("Pulling image {name:?}"));
         let began = Instant::now();
-        let pulled = Box::pin(shared.pull_files(name, &reference, secrets)).await;
+        let pulled = Box::pin(shared.pull_files(name, &reference, secrets, &pod.tenant())).await;
         let (content, bytes) = pulled.map_err(|mut failed| {
             failed.message.push_str(&secrets.note());
             failed
@@ -68,17 +69,18 @@ impl super::Shared {
         name: &str,
         reference: &Reference,
         secrets: &PullSecrets,
+        tenant: &Tenant,
     ) -> Result<(String, u64), ImageFailure> {
         let failed = |error: &dyn std::fmt::Display| ImageFailure::pull(name, error);
         let current = self
-            .recheck(&files_of(name), reference, &secrets.keyring)
+            .recheck(&files_of(name), reference, &secrets.keyring, tenant)
             .await;
         if let Some((_, content)) = current.map_err(|e| failed(&e))?
             && let Some(bytes) = self.store.bytes(&content)
         {
             return Ok((content, bytes));
         }
-        let _turn = self.turns.take(reference.host.as_deref()).await;
+        let _turn = self.turns.take(tenant, reference.host.as_deref()).await;
         let find = self
             .registries
             .find_files("pull image", reference, &secrets.keyring);

@@ -35,6 +35,7 @@ use budget::ImageBudget;
 use euston_client::{EventRecorder, EventType};
 use euston_images::{Puller, Reference};
 use euston_sandbox::{Image, Runtime};
+use euston_shares::Tenant;
 use k8s_openapi::api::core::v1::ObjectReference;
 use parking_lot::Mutex;
 use pull_limiter::PullLimiter;
@@ -91,6 +92,11 @@ pub(crate) struct PodEvents<'a> {
 }
 
 impl PodEvents<'_> {
+    /// Pulls and compilations count towards the share of the pod's namespace.
+    pub(crate) fn tenant(&self) -> Tenant {
+        Tenant::namespace(self.about.namespace.as_deref().unwrap_or_default())
+    }
+
     pub(crate) fn record(&self, reason: &str, message: String) {
         self.record_as(EventType::Normal, reason, message);
     }
@@ -223,7 +229,7 @@ impl Images {
             policy == PullPolicy::Always || (if_not_present && shared.store.take_suspect(name));
         if open
             && (!recheck || asked_since)
-            && let Some(ready) = Box::pin(shared.present(name, &mut slot)).await
+            && let Some(ready) = Box::pin(shared.present(name, &mut slot, &pod.tenant())).await
         {
             return Ok(ready);
         }
@@ -272,13 +278,18 @@ impl Shared {
     }
 
     /// The image as it is on this node.
-    async fn present(self: &Arc<Self>, name: &str, slot: &mut Slot) -> Option<LocalImage> {
+    async fn present(
+        self: &Arc<Self>,
+        name: &str,
+        slot: &mut Slot,
+        tenant: &Tenant,
+    ) -> Option<LocalImage> {
         self.store.touch(name);
         let (id, loaded) = match slot.program.clone() {
             Some((id, image)) => (id, LoadedImage::Program(image)),
             None => {
                 let (id, content) = self.store.find(name)?;
-                (id, self.load(&content).await?)
+                (id, self.load(&content, tenant).await?)
             }
         };
         let present = LocalImage {
@@ -290,12 +301,13 @@ impl Shared {
         Some(present)
     }
 
-    async fn load(self: &Arc<Self>, content: &str) -> Option<LoadedImage> {
+    async fn load(self: &Arc<Self>, content: &str, tenant: &Tenant) -> Option<LoadedImage> {
         if content.ends_with(BUNDLE) {
             return self.open_bundle(content).await.map(LoadedImage::Bundle);
         }
-        let _room = self.room.take(self.store.bytes(content)?).await;
-        let image = match self.runtime.prepare(self.store.read(content).await?).await {
+        let _room = self.room.take(tenant, self.store.bytes(content)?).await;
+        let runtime = self.runtime.for_tenant(tenant);
+        let image = match runtime.prepare(self.store.read(content).await?).await {
             Ok(image) => image,
             Err(error) => {
                 tracing::warn!(content, %error, "an image on disk is unusable; pulling it again");

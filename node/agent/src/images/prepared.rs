@@ -5,6 +5,7 @@ use crate::volumes::image_files::ImageFiles;
 use euston_images::SearchPath;
 use euston_runtime::{ApplicationImage, Confinement};
 use euston_sandbox::Image;
+use euston_shares::Tenant;
 use std::sync::Arc;
 
 /// An image that is pulled, compiled and admitted for one container.
@@ -42,6 +43,7 @@ pub(crate) struct ImageCommand {
 pub(crate) struct Programs {
     pub(crate) unpacked: Arc<Unpacked>,
     pub(crate) search: SearchPath,
+    pub(crate) tenant: Tenant,
 }
 
 impl Programs {
@@ -51,6 +53,9 @@ impl Programs {
         let Some(file) = file.map_err(|error| error.to_string())? else {
             return Ok(None);
         };
-        self.unpacked.program(file, None).await.map(Some)
+        self.unpacked
+            .program(file, self.tenant.clone(), None)
+            .await
+            .map(Some)
     }
 }

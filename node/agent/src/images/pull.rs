@@ -4,6 +4,7 @@ use super::store::{Access, bundle_of};
 use super::{ImageFailure, LONG_BYTES, LoadedImage, LocalImage, PULL_TIMEOUT, PodEvents, Shared};
 use bytes::Bytes;
 use euston_images::{Credential, Digest, Found, ImageError, Keyring, Reference};
+use euston_shares::Tenant;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -41,12 +42,13 @@ impl Shared {
         key: &str,
         reference: &Reference,
         keyring: &Keyring,
+        tenant: &Tenant,
     ) -> Result<Option<(String, String)>, ImageError> {
         let Some((id, content)) = self.store.find(key).filter(|_| !self.store.is_legacy(key))
         else {
             return Ok(None);
         };
-        let _turn = self.turns.take(reference.host.as_deref()).await;
+        let _turn = self.turns.take(tenant, reference.host.as_deref()).await;
         match self.registries.resolve(ACTION, reference, keyring).await? {
             Some((digest, credential)) if image_id(reference, digest) == id => {
                 self.note(key, &id, &content, self.access(credential.as_ref()))
@@ -87,16 +89,16 @@ impl Shared {
         keyring: &Keyring,
         pod: PodEvents<'_>,
     ) -> Result<LocalImage, ImageFailure> {
-        let began = Instant::now();
-        let current = self.recheck(name, reference, keyring).await;
+        let (began, tenant) = (Instant::now(), &pod.tenant());
+        let current = self.recheck(name, reference, keyring, tenant).await;
         if let Some((id, content)) = current.map_err(|e| ImageFailure::pull(name, e))?
-            && let Some(loaded) = self.load(&content).await
+            && let Some(loaded) = self.load(&content, tenant).await
         {
             return Ok(LocalImage::pulled(id, loaded, began.elapsed()));
         }
         let host = reference.host.as_deref();
         let opened = {
-            let _turn = self.turns.take(host).await;
+            let _turn = self.turns.take(tenant, host).await;
             let found = self.registries.find(ACTION, reference, keyring).await;
             found.map_err(|e| ImageFailure::pull(name, e))?
         };
@@ -106,7 +108,9 @@ impl Shared {
             self.pull_program(name, &id, found, host, pod).await?
         } else {
             let content = bundle_of(found.digest());
-            let loaded = self.pull_bundle(name, &content, found, host).await?;
+            let loaded = self
+                .pull_bundle(name, &content, found, host, tenant)
+                .await?;
             (content, loaded, Instant::now())
         };
         self.note(name, &id, &content, self.access(opened.credential.as_ref()))
@@ -123,13 +127,14 @@ impl Shared {
         host: Option<&str>,
         pod: PodEvents<'_>,
     ) -> Result<(String, LoadedImage, Instant), ImageFailure> {
+        let tenant = &pod.tenant();
         if let Some(content) = self.store.content_of(id)
-            && let Some(loaded) = self.load(&content).await
+            && let Some(loaded) = self.load(&content, tenant).await
         {
             return Ok((content, loaded, Instant::now()));
         }
         let (file, size) = {
-            let _turn = self.turns.take(host).await;
+            let _turn = self.turns.take(tenant, host).await;
             let file = self
                 .store
                 .begin()
@@ -142,10 +147,11 @@ impl Shared {
                 format!("Compiling image {name:?} of {size} bytes, unless a server has its code");
             pod.record("Compiling", message);
         }
-        let _room = self.room.take(size).await;
+        let _room = self.room.take(tenant, size).await;
         let wasm = tokio::fs::read(file.path()).await;
         let wasm = wasm.map_err(|e| ImageFailure::pull(name, e))?;
-        let prepared = self.runtime.prepare(Bytes::from(wasm)).await;
+        let runtime = self.runtime.for_tenant(tenant);
+        let prepared = runtime.prepare(Bytes::from(wasm)).await;
         let image = prepared.map_err(|error| ImageFailure::cannot_run(name, error))?;
         let content = image.digest();
         if let Err(error) = self.store.keep(file, &content, size) {
@@ -160,13 +166,14 @@ impl Shared {
         content: &str,
         found: &Found,
         host: Option<&str>,
+        tenant: &Tenant,
     ) -> Result<LoadedImage, ImageFailure> {
         // Pulls of the same digest under other names wait here.
         let _only = self.slot(content).lock_owned().await;
-        if let Some(loaded) = self.load(content).await {
+        if let Some(loaded) = self.load(content, tenant).await {
             return Ok(loaded);
         }
-        let _turn = self.turns.take(host).await;
+        let _turn = self.turns.take(tenant, host).await;
         let dir = self
             .store
             .begin_files()
@@ -177,7 +184,7 @@ impl Shared {
             .keep_directory(dir.path().to_owned(), content, bundle.bytes())
             .await;
         kept.map_err(|e| ImageFailure::pull(name, e))?;
-        let loaded = self.load(content).await;
+        let loaded = self.load(content, tenant).await;
         loaded.ok_or_else(|| ImageFailure::pull(name, "its unpacked files cannot be read"))
     }
 }

@@ -17,7 +17,9 @@ impl Unpacked {
         };
         let mut components = Vec::new();
         for (index, component) in spin.app().components.iter().enumerate() {
-            let image = self.prepare(Program::Component(index), Some(pod)).await;
+            let image = self
+                .prepare(Program::Component(index), pod.tenant(), Some(pod))
+                .await;
             let prepared = ComponentImage {
                 id: component.id.clone(),
                 image: image.map_err(|error| format!("component {:?}: {error}", component.id))?,

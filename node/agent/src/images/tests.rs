@@ -210,7 +210,11 @@ async fn an_unpacked_image_and_its_code_are_collected_once_unused() {
     let images = fixture.open();
     let in_use = images.shared.open_bundle(&content).await.unwrap();
     let file = in_use.bundle.default_program().unwrap();
-    let digest = in_use.program(file.clone(), None).await.unwrap().digest();
+    let digest = in_use
+        .program(file.clone(), euston_shares::Tenant::CLUSTER, None)
+        .await
+        .unwrap()
+        .digest();
     let present = || [file.exists(), fixture.runtime.code_bytes(&digest) > 0];
     let full = Disk {
         budget: 0,

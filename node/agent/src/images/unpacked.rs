@@ -7,6 +7,7 @@ use euston_images::Bundle;
 use euston_runtime::disk::on_disk;
 use euston_runtime::{ApplicationImage, compose_spin_component};
 use euston_sandbox::Image;
+use euston_shares::Tenant;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -110,14 +111,16 @@ impl Unpacked {
     pub(crate) async fn program(
         self: &Arc<Self>,
         file: PathBuf,
+        tenant: Tenant,
         pod: Option<PodEvents<'_>>,
     ) -> Result<Arc<Image>, String> {
-        self.prepare(Program::File(file), pod).await
+        self.prepare(Program::File(file), tenant, pod).await
     }
 
     pub(super) async fn prepare(
         self: &Arc<Self>,
         program: Program,
+        tenant: Tenant,
         pod: Option<PodEvents<'_>>,
     ) -> Result<Arc<Image>, String> {
         let cell = self
@@ -139,22 +142,28 @@ impl Unpacked {
         // A separate task, so that a deleted pod or an expired probe does not cancel the work.
         let this = self.clone();
         let task = async move {
-            cell.get_or_try_init(|| this.compile(program, size))
+            cell.get_or_try_init(|| this.compile(program, size, tenant))
                 .await
                 .cloned()
         };
         tokio::spawn(task).await.map_err(|e| e.to_string())?
     }
 
-    async fn compile(self: Arc<Self>, program: Program, size: u64) -> Result<Arc<Image>, String> {
+    async fn compile(
+        self: Arc<Self>,
+        program: Program,
+        size: u64,
+        tenant: Tenant,
+    ) -> Result<Arc<Image>, String> {
         let images = self.images.upgrade().ok_or("the node is shutting down")?;
-        let _room = images.room.take(size).await;
+        let _room = images.room.take(&tenant, size).await;
         let this = self.clone();
         let wasm = on_disk(move || program.read(&this.bundle))
             .await
             .map_err(|e| e.to_string())??;
         let image = images
             .runtime
+            .for_tenant(&tenant)
             .prepare(wasm)
             .await
             .map_err(|e| e.to_string())?;

@@ -135,7 +135,7 @@ async fn select(
             let found = bundle.launch(name, &command, &args, &search);
             let (file, args) = found.map_err(|error| (why, error.to_string()))?;
             let program = unpacked
-                .program(file, Some(events))
+                .program(file, events.tenant(), Some(events))
                 .await
                 .map_err(bad_image)?;
             (
@@ -144,6 +144,10 @@ async fn select(
             )
         }
     };
-    let programs = Arc::new(Programs { unpacked, search });
+    let programs = Arc::new(Programs {
+        unpacked,
+        search,
+        tenant: events.tenant(),
+    });
     Ok((application, ImageCommand { args, programs }))
 }

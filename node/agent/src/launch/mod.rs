@@ -34,9 +34,9 @@ use crate::volumes::populate::VolumeManager;
 use euston_client::EventRecorder;
 use euston_network::PodNet;
 use euston_runtime::{CapabilityPolicies, ContainerRuntime};
+use euston_shares::Pool;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 
 /// Containers that are being started at one time. Starting is mostly waiting for the image; this
 /// bounds what a burst of thousands of pods holds in memory, and nothing waits long for its turn.
@@ -66,7 +66,7 @@ pub(crate) struct Launcher {
     pub(crate) recent_logs: Arc<RecentLogs>,
     pub(crate) events: EventRecorder,
     /// Has [`STARTS_MAX`] permits.
-    pub(crate) starts: Semaphore,
+    pub(crate) starts: Pool,
 }
 
 impl Launcher {

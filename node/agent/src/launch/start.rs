@@ -21,6 +21,7 @@ use euston_network::traffic::Workload;
 use euston_runtime::disk::on_disk;
 use euston_runtime::{Role, StandbyNeeds};
 use euston_sandbox::{Input, LazyPopulator, Permission};
+use euston_shares::Tenant;
 use euston_telemetry::Source;
 use k8s_openapi::api::core::v1::Pod;
 use std::net::IpAddr;
@@ -93,9 +94,8 @@ impl Launcher {
             .await
             .map_err(config_error)?;
         // Take the permit only now, so that a slow registry or API server does not block other starts.
-        // The semaphore is never closed.
-        let permit = self.starts.acquire().await;
-        let _permit = permit.map_err(|error| (HoldReason::Create, error.to_string()))?;
+        let tenant = Tenant::namespace(pod.metadata.namespace.as_deref().unwrap_or_default());
+        let _permit = self.starts.acquire(&tenant, 1).await;
         // Boxed, to keep the futures of thousands of waiting containers small.
         Box::pin(self.start_prepared(&start, image, populator, since)).await
     }

@@ -11,8 +11,8 @@ use crate::error::{ImageError, wasmtime_chain};
 use crate::image::compiler::Compiler;
 use crate::image::cost::CompileCost;
 use euston_platform::process::set_thread_niceness;
+use euston_shares::{Permit, Pool, Tenant};
 use std::io::{Cursor, Read};
-use tokio::sync::{Semaphore, SemaphorePermit};
 use wasmtime::Engine;
 
 /// Cheap images that are compiled concurrently. They never wait behind expensive ones.
@@ -58,33 +58,32 @@ pub(crate) struct Job<'a> {
 
 /// Where images wait until they may be compiled.
 pub(crate) struct Queues {
-    little: Semaphore,
-    others: Semaphore,
-    large: Semaphore,
+    little: Pool,
+    others: Pool,
+    large: Pool,
 }
 
 /// Permission to compile; released on drop.
-pub(crate) struct Turn<'a> {
-    _large: Option<SemaphorePermit<'a>>,
-    _one: Option<SemaphorePermit<'a>>,
+pub(crate) struct Turn {
+    _large: Option<Permit>,
+    _one: Permit,
 }
 
 impl Default for Queues {
     fn default() -> Self {
         Self {
-            little: Semaphore::new(LITTLE_ONES),
-            others: Semaphore::new(OTHERS),
-            large: Semaphore::new(LARGE_ONES),
+            little: Pool::new(LITTLE_ONES),
+            others: Pool::new(OTHERS),
+            large: Pool::new(LARGE_ONES),
         }
     }
 }
 
 impl Queues {
     /// Waits for a turn.
-    pub(crate) async fn turn(&self, effort: CompileCost) -> Turn<'_> {
-        // The semaphores are never closed, so `acquire` cannot fail.
+    pub(crate) async fn turn(&self, tenant: &Tenant, effort: CompileCost) -> Turn {
         let large = match effort {
-            CompileCost::Much => self.large.acquire().await.ok(),
+            CompileCost::Much => Some(self.large.acquire(tenant, 1).await),
             _ => None,
         };
         let queue = match effort {
@@ -93,7 +92,7 @@ impl Queues {
         };
         Turn {
             _large: large,
-            _one: queue.acquire().await.ok(),
+            _one: queue.acquire(tenant, 1).await,
         }
     }
 }
@@ -147,5 +146,21 @@ fn apart<T: Send>(job: &Job<'_>, work: impl FnOnce() -> T + Send) -> T {
         Ok(threads) => threads.install(work),
         // No new threads can be started, so use the existing ones.
         Err(_) => work(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+
+    #[test]
+    fn a_namespace_leaves_a_turn_for_another() {
+        for cost in [CompileCost::Little, CompileCost::Some, CompileCost::Much] {
+            let queues = Queues::default();
+            let turn = |name| queues.turn(&Tenant::namespace(name), cost).now_or_never();
+            let _held: Vec<_> = std::iter::from_fn(|| turn("greedy")).collect();
+            assert!(turn("quiet").is_some());
+        }
     }
 }

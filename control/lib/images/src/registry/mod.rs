@@ -51,7 +51,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
+use euston_shares::Pool;
 use tokio_util::task::AbortOnDropHandle;
 
 use blobs::{Blobs, blocking};
@@ -157,7 +157,7 @@ struct Inner {
     index: Arc<Index>,
     subjects: SubjectCache,
     /// Permits for concurrent manifest pushes.
-    pushes: Semaphore,
+    pushes: Pool,
     _maintenance: AbortOnDropHandle<()>,
     _scrub: AbortOnDropHandle<()>,
 }
@@ -266,7 +266,7 @@ impl Registry {
                 copies,
                 index,
                 subjects: SubjectCache::default(),
-                pushes: Semaphore::new(limits.uploads_max.min(PUSHES_MAX)),
+                pushes: Pool::new(limits.uploads_max.min(PUSHES_MAX)),
                 _scrub: AbortOnDropHandle::new(tokio::spawn(scrub)),
                 _maintenance: AbortOnDropHandle::new(tokio::spawn(maintenance.run())),
             }),

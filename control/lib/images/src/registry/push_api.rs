@@ -40,7 +40,8 @@ impl Registry {
         headers: &HeaderMap,
         body: Body,
     ) -> Result<Response, OciError> {
-        let _place = self.inner.pushes.try_acquire().map_err(|_| {
+        let tenant = euston_shares::Tenant::namespace(super::uploads::team_of(name));
+        let _place = self.inner.pushes.try_acquire(&tenant, 1).ok_or_else(|| {
             OciError::too_many("too many pushes are in progress; try again shortly".to_owned())
         })?;
         let bytes = self.manifest_bytes(body).await?;

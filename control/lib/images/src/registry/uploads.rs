@@ -1,5 +1,6 @@
 //! Uploads in progress: a growing file and its running digest.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::fs;
 use std::io;
@@ -168,6 +169,35 @@ pub(super) struct Uploads {
     slots: Mutex<HashMap<String, Slot>>,
 }
 
+/// The first segment of a repository's name, by which push rights are granted.
+pub(super) fn team_of(repository: &str) -> &str {
+    repository.split('/').next().unwrap_or_default()
+}
+
+/// The upload that gives way to a new one in `repository`: of the team with the most uploads, the one that has been idle longest.
+/// One that is in use gives way only to a team with fewer.
+fn to_replace(slots: &HashMap<String, Slot>, repository: &str) -> Option<String> {
+    let mut counts = HashMap::<&str, usize>::new();
+    for slot in slots.values() {
+        *counts.entry(team_of(&slot.repository)).or_default() += 1;
+    }
+    let held = |repository| counts.get(team_of(repository)).copied().unwrap_or(0);
+    let replaceable = slots.iter().filter(|(_, slot)| {
+        let (theirs, own) = (held(&slot.repository), held(repository));
+        let is_abandoned = slot.touched.elapsed() >= ABANDONED_AFTER;
+        theirs > own + 1
+            || slot.is_idle() && theirs >= own && (slot.repository != repository || is_abandoned)
+    });
+    let first = replaceable.max_by_key(|(_, slot)| {
+        (
+            held(&slot.repository),
+            slot.is_idle(),
+            Reverse(slot.touched),
+        )
+    });
+    first.map(|(id, _)| id.clone())
+}
+
 impl Uploads {
     pub(super) fn open(dir: &Path, limits: Limits) -> Result<Self, OpenError> {
         fs::create_dir_all(dir).map_err(OpenError::at("create", dir))?;
@@ -196,8 +226,7 @@ impl Uploads {
             .retain(|_, slot| slot.touched.elapsed() < idle || !slot.is_idle());
     }
 
-    /// Begins an upload and returns its id. At the limit, it replaces the upload that has been idle longest. `None` if
-    /// all others are in use, or are new and in the same repository.
+    /// Begins an upload and returns its id. At the limit, it replaces another; `None` if none can be replaced.
     pub(super) async fn begin(
         &self,
         repository: &str,
@@ -208,12 +237,7 @@ impl Uploads {
         upload.file = None;
         let mut slots = self.slots();
         if slots.len() >= self.limits.uploads_max {
-            let replaceable = slots.iter().filter(|(_, slot)| {
-                slot.is_idle()
-                    && (slot.repository != repository || slot.touched.elapsed() >= ABANDONED_AFTER)
-            });
-            let oldest = replaceable.min_by_key(|(_, slot)| slot.touched);
-            let Some(oldest) = oldest.map(|(id, _)| id.clone()) else {
+            let Some(oldest) = to_replace(&slots, repository) else {
                 return Ok(None);
             };
             slots.remove(&oldest);
@@ -244,5 +268,29 @@ impl Uploads {
     /// Frees the slot of an upload that was finished or discarded.
     pub(super) fn forget(&self, id: &str) {
         self.slots().remove(id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_team_neither_replaces_nor_blocks_the_uploads_of_another() {
+        let dir = tempfile::tempdir().unwrap();
+        let limits = Limits {
+            uploads_max: 8,
+            ..Limits::default()
+        };
+        let uploads = Uploads::open(dir.path(), limits).unwrap();
+        let (id, _) = uploads.begin("quiet/app").await.unwrap().unwrap();
+        let mut in_use = Vec::new();
+        for number in 0..20 {
+            if let Some((_, upload)) = uploads.begin(&format!("greedy/{number}")).await.unwrap() {
+                in_use.push(upload.lock_owned().await);
+            }
+        }
+        assert!(uploads.begin("quiet/app").await.unwrap().is_some());
+        assert!(uploads.get("quiet/app", &id).is_some());
     }
 }

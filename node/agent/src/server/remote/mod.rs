@@ -27,6 +27,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use euston_sandbox::StdStream;
+use euston_shares::{Permit, Pool, Tenant};
 use euston_streams::{
     Channel, CommandSession, ForwardSession, NegotiatedProtocol, Purpose, StreamOptions, negotiate,
 };
@@ -34,23 +35,32 @@ use euston_tls::PeerIdentity;
 use futures::future::BoxFuture;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Concurrent sessions per node; further ones get 429. Each may hold a message of 4 MiB and a few
+/// Concurrent sessions per node, of which a namespace gets 256; further ones get 429. Each may hold a message of 4 MiB and a few
 /// hundred KiB of buffers.
-const SESSIONS_MAX: usize = 256;
+const SESSIONS_MAX: usize = 293;
 /// How long the API server may take to complete an upgrade.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Limits concurrent sessions.
 #[derive(Clone)]
-pub(super) struct Sessions(Arc<Semaphore>);
+pub(super) struct Sessions(Pool);
 
 impl Default for Sessions {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(SESSIONS_MAX)))
+        Self(Pool::new(SESSIONS_MAX))
+    }
+}
+
+impl Sessions {
+    fn open(&self, namespace: &str) -> Result<Permit, Response> {
+        let permit = self.0.try_acquire(&Tenant::namespace(namespace), 1);
+        permit.ok_or_else(|| {
+            let why =
+                format!("the namespace has used its share of this node's {SESSIONS_MAX} sessions");
+            (StatusCode::TOO_MANY_REQUESTS, why).into_response()
+        })
     }
 }
 
@@ -125,7 +135,8 @@ async fn exec_in(
                 "you must specify at least one command for the container",
             ));
         }
-        let (upgrade, response) = PendingUpgrade::open(&api, request, Purpose::Command)?;
+        let (upgrade, response) =
+            PendingUpgrade::open(&api, &namespace, request, Purpose::Command)?;
         upgrade.command(&api, options, move |session| {
             match copy::parse(&query.command) {
                 Some(task) => Box::pin(copy::run(session, live, task)),
@@ -154,7 +165,8 @@ async fn attach_to(
             let why = format!("too many clients are attached to container {container:?} already");
             (StatusCode::TOO_MANY_REQUESTS, why).into_response()
         })?;
-        let (upgrade, response) = PendingUpgrade::open(&api, request, Purpose::Command)?;
+        let (upgrade, response) =
+            PendingUpgrade::open(&api, &namespace, request, Purpose::Command)?;
         upgrade.command(&api, options, move |session| {
             Box::pin(attach::run(session, live, tap, options.tty))
         });
@@ -178,7 +190,8 @@ async fn forward_to(
             .map_err(IntoResponse::into_response)?;
         let ports = query.port.iter().map(String::as_str);
         let ports = euston_streams::ports(ports).map_err(bad_request)?;
-        let (upgrade, response) = PendingUpgrade::open(&api, request, Purpose::PortForward)?;
+        let (upgrade, response) =
+            PendingUpgrade::open(&api, &namespace, request, Purpose::PortForward)?;
         if ports.is_empty() && ForwardSession::needs_ports(upgrade.protocol) {
             return Err(bad_request("query parameter \"port\" is required"));
         }
@@ -201,25 +214,18 @@ fn check(peer: Option<&Extension<PeerIdentity>>) -> Result<(), Response> {
     refusal(peer, MASTERS).map_or(Ok(()), Err)
 }
 
-/// Takes a session permit.
-fn session_permit(api: &Api) -> Result<OwnedSemaphorePermit, Response> {
-    api.sessions.0.clone().try_acquire_owned().map_err(|_| {
-        let why = format!("{SESSIONS_MAX} sessions are open on this node already");
-        (StatusCode::TOO_MANY_REQUESTS, why).into_response()
-    })
-}
-
 /// A connection that is about to be upgraded.
 struct PendingUpgrade {
     upgrade: OnUpgrade,
     protocol: NegotiatedProtocol,
-    permit: OwnedSemaphorePermit,
+    permit: Permit,
 }
 
 impl PendingUpgrade {
     /// Negotiates a protocol with the client, and builds the upgrade response.
     fn open(
         api: &Api,
+        namespace: &str,
         mut request: Request,
         purpose: Purpose,
     ) -> Result<(Self, Response), Response> {
@@ -231,7 +237,7 @@ impl PendingUpgrade {
         let upgrade = request.extensions_mut().remove::<OnUpgrade>();
         let upgrade =
             upgrade.ok_or_else(|| bad_request("unable to upgrade: this needs HTTP/1.1"))?;
-        let permit = session_permit(api)?;
+        let permit = api.sessions.open(namespace)?;
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         *response.headers_mut() = headers;
@@ -296,5 +302,18 @@ async fn show(session: &CommandSession, pipe: &Pipe, tty: bool) {
             pipe.close();
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_namespace_leaves_sessions_for_another() {
+        let sessions = Sessions::default();
+        let held: Vec<_> = std::iter::from_fn(|| sessions.open("greedy").ok()).collect();
+        assert_eq!(held.len(), 256);
+        assert!(sessions.open("quiet").is_ok());
     }
 }

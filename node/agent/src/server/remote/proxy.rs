@@ -1,6 +1,6 @@
 //! Requests of clients of the API server, to a port of a pod: its `proxy` subresource.
 
-use super::{Peer, bad_request, check, session_permit};
+use super::{Peer, bad_request, check};
 use crate::server::Api;
 use axum::extract::{ConnectInfo, Path, Request, State};
 use axum::http::header::{CONNECTION, HOST, UPGRADE};
@@ -61,7 +61,7 @@ pub(super) async fn pass_on(
     let server = PolicyPeer::Address(server.to_canonical());
     if wanted_upgrade(request.headers()).is_some() {
         let what = format!("port {port} of pod {namespace}/{pod}");
-        return switch(&api, request, to, server, &what)
+        return switch(&api, &namespace, request, to, server, &what)
             .await
             .unwrap_or_else(undelivered);
     }
@@ -94,6 +94,7 @@ pub(super) async fn pass_on(
 /// allow it. An HTTP component responds as usual, because it takes requests, not connections.
 async fn switch(
     api: &Api,
+    namespace: &str,
     mut request: Request,
     to: SocketAddr,
     from: PolicyPeer,
@@ -117,7 +118,7 @@ async fn switch(
     }
     let client = request.extensions_mut().remove::<OnUpgrade>();
     let client = client.ok_or_else(|| bad_request("unable to upgrade: this needs HTTP/1.1"))?;
-    let permit = session_permit(api)?;
+    let permit = api.sessions.open(namespace)?;
     let path = request.uri().path_and_query().map(PathAndQuery::as_str);
     let path = path.and_then(|path| Some(&path[path.match_indices('/').nth(SEGMENTS)?.0..]));
     let uri = path.and_then(|path| path.parse::<Uri>().ok());
