@@ -1,7 +1,7 @@
 //! What the event routes do on the leader.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use axum::Json;
@@ -13,21 +13,21 @@ use euston_dispatcher::Dispatcher;
 use euston_events::config::{Name, SubscriptionKey};
 use euston_events::{Event, Refusal, RefusalKind};
 use euston_management::{failure, stream_reply};
+use euston_shares::{Permit, Pool, Tenant};
 use futures::StreamExt;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, StatusCode};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::protocol::{KEEP_ALIVE, TailLine};
 
 /// A tail ends after this time, so that its client is authorized again.
 const TAIL_DURATION_MAX: Duration = Duration::from_secs(3600);
 
-static TAILS: Semaphore = Semaphore::const_new(128);
+static TAILS: LazyLock<Pool> = LazyLock::new(|| Pool::new(128));
 /// Lists, replays and deletions. Each may hold some tens of megabytes.
-static DEAD_LETTER_OPERATIONS: Semaphore = Semaphore::const_new(8);
+static DEAD_LETTER_OPERATIONS: LazyLock<Pool> = LazyLock::new(|| Pool::new(8));
 
 /// An authorized request.
 pub(crate) enum Operation {
@@ -55,16 +55,16 @@ impl Operation {
                 Ok(StatusCode::ACCEPTED.into_response())
             }
             Self::Tail(broker) => {
-                let permit = acquire(&TAILS)?;
+                let permit = acquire(&TAILS, &broker.namespace, 1)?;
                 Ok(tail(dispatcher.tail(broker).await?, permit))
             }
             Self::List(key, limit) => {
-                let _permit = acquire(&DEAD_LETTER_OPERATIONS)?;
+                let _permit = acquire(&DEAD_LETTER_OPERATIONS, &key.name.namespace, 1)?;
                 let events = dispatcher.dead_letters(key, *limit).await?;
                 Ok(Json(Vec::from_iter(events.iter().map(Event::to_json))).into_response())
             }
             Self::Replay(key, limit) | Self::Delete(key, limit) => {
-                let permit = acquire(&DEAD_LETTER_OPERATIONS)?;
+                let permit = acquire(&DEAD_LETTER_OPERATIONS, &key.name.namespace, 1)?;
                 let (key, limit, is_replay) =
                     (key.clone(), *limit, matches!(self, Self::Replay(..)));
                 Ok(stream_reply(
@@ -93,13 +93,14 @@ pub(crate) fn refused(refusal: &Refusal) -> Response {
     response
 }
 
-fn acquire(limit: &'static Semaphore) -> Result<SemaphorePermit<'static>, Refusal> {
-    let why = "the cluster has too many such requests in progress";
-    let permit = limit.try_acquire();
-    permit.map_err(|_| RefusalKind::Full.because(why))
+/// Takes `units` of the namespace's share of `pool`.
+pub(crate) fn acquire(pool: &Pool, namespace: &str, units: usize) -> Result<Permit, Refusal> {
+    let why = "the namespace has too many such requests in progress";
+    let permit = pool.try_acquire(&Tenant::namespace(namespace), units);
+    permit.ok_or_else(|| RefusalKind::Full.because(why))
 }
 
-fn tail(events: Receiver<Arc<Event>>, permit: SemaphorePermit<'static>) -> Response {
+fn tail(events: Receiver<Arc<Event>>, permit: Permit) -> Response {
     let lines = futures::stream::unfold((events, permit), |(mut events, permit)| async move {
         let line = match tokio::time::timeout(KEEP_ALIVE, events.recv()).await {
             Ok(Ok(event)) => Some(TailLine::Event(event.to_json())),
@@ -120,4 +121,17 @@ fn tail(events: Receiver<Arc<Event>>, permit: SemaphorePermit<'static>) -> Respo
         Body::from_stream(lines),
     )
         .into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_namespace_leaves_operations_for_another() {
+        for pool in [&TAILS, &DEAD_LETTER_OPERATIONS] {
+            let _held: Vec<_> = std::iter::from_fn(|| acquire(pool, "greedy", 1).ok()).collect();
+            assert!(acquire(pool, "quiet", 1).is_ok());
+        }
+    }
 }

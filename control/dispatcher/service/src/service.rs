@@ -1,6 +1,6 @@
 //! The routes behind `euston event`. Any server authorizes a request, and forwards it to the leader.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -14,16 +14,17 @@ use euston_events::config::{Kind, Name, SubscriptionKey};
 use euston_events::{Event, MESSAGE_BYTES_MAX, Refusal, RefusalKind};
 use euston_heartbeat::Group;
 use euston_management::{failure, relay_reply};
+use euston_shares::Pool;
 use euston_tls::HttpsClient;
 use http::request::Parts;
 use http::{Method, StatusCode};
 use http_body::Body as _;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use serde::Deserialize;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::operation::{Operation, refused};
+use crate::operation::{Operation, acquire, refused};
 use crate::protocol::{LIST_MAX, resource};
 
 /// Marks a request from another server, which is neither forwarded nor repeated again.
@@ -39,7 +40,7 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 const EVENT_BYTES_MIN: usize = 32 << 10;
 
 /// Of the events in progress on this server.
-static EVENT_BYTES: Semaphore = Semaphore::const_new(128 << 20);
+static EVENT_BYTES: LazyLock<Pool> = LazyLock::new(|| Pool::new(128 << 20));
 
 struct Service {
     dispatcher: watch::Receiver<Option<Dispatcher>>,
@@ -120,9 +121,8 @@ async fn try_send(
 ) -> Result<Response, Response> {
     let length = body.size_hint().upper().unwrap_or(u64::MAX);
     let weight = length.clamp(EVENT_BYTES_MIN as u64, MESSAGE_BYTES_MAX as u64);
-    let permit = EVENT_BYTES.try_acquire_many(u32::try_from(weight).unwrap_or(u32::MAX));
-    let busy = "this server has too many events in progress";
-    let _permit = permit.map_err(|_| refused(&RefusalKind::Full.because(busy)))?;
+    let permit = acquire(&EVENT_BYTES, caller.namespace(), weight as usize);
+    let _permit = permit.map_err(|refusal| refused(&refusal))?;
     let event = read_event(head, body).await;
     let event = event.map_err(|refusal| refused(&refusal))?;
     let operation = Operation::Send(object(caller), event);

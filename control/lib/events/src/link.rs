@@ -7,6 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use euston_shares::{Ledger, Tenant};
 use parking_lot::Mutex;
 use prost::{Message, Oneof};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -183,6 +184,8 @@ pub struct Outbox {
 #[derive(Default)]
 struct Queued {
     bytes: BytesMut,
+    /// The namespaces' parts of `bytes`.
+    shares: Option<Ledger>,
     is_closed: bool,
 }
 
@@ -197,6 +200,14 @@ impl Outbox {
     /// Queues a frame unless the link is congested or closed, and returns whether it did.
     pub fn offer(&self, frame: &impl Message) -> bool {
         self.push(frame, OFFERED_BYTES_MAX)
+    }
+
+    /// As [`offer`](Self::offer), within the namespace's share of the queue.
+    pub fn offer_for(&self, namespace: &str, frame: &impl Message) -> bool {
+        let is_admitted = (self.queued.lock().shares)
+            .get_or_insert_with(|| Ledger::new(OFFERED_BYTES_MAX, 0))
+            .try_add(&Tenant::namespace(namespace), frame.encoded_len());
+        is_admitted && self.offer(frame)
     }
 
     /// Ends the link once the queued frames are written.
@@ -227,6 +238,7 @@ impl Outbox {
             tokio::task::yield_now().await;
             let (bytes, is_closed) = {
                 let mut queued = self.queued.lock();
+                queued.shares = None;
                 (std::mem::take(&mut queued.bytes), queued.is_closed)
             };
             for chunk in bytes.chunks(EVENT_BYTES_MAX) {
