@@ -4,13 +4,16 @@
 //! pool that is three quarters and seven eighths. A namespace that holds nothing gets any amount that fits, and so does the cluster.
 //!
 //! [`Ledger`] decides, for callers with a lock and a queue of their own. [`Pool`] adds permits and waiting, like a semaphore.
+//! [`Backlog`] decides when a queue sheds load.
 
 #![doc(hidden)]
 
+mod backlog;
 mod ledger;
 mod pool;
 mod tenant;
 
+pub use backlog::{Backlog, Verdict};
 pub use ledger::Ledger;
 pub use pool::{Permit, Pool};
 pub use tenant::Tenant;
