@@ -113,11 +113,12 @@ impl State {
                 Output::Respond(waiter, result) => waiter.respond(result),
                 Output::Read(id, parts) => self.reads.push((id, parts)),
                 Output::Deliver(link, deliver) => {
+                    let namespace = deliver.namespace.clone();
                     let (id, frame) = (deliver.id, ToNode::from(DispatcherFrame::Deliver(deliver)));
                     if !self
                         .links
                         .get(&link)
-                        .is_some_and(|(_, to)| to.offer(&frame))
+                        .is_some_and(|(_, to)| to.offer_for(&namespace, &frame))
                     {
                         engine.postpone(link, id, "the connection to the node is congested");
                     }
@@ -203,11 +204,13 @@ impl Shared {
             (NodeFrame::Delivered(result), Some(engine)) => engine.delivered(link, result),
             (NodeFrame::Delivered(_), None) => {}
             (NodeFrame::Messaging(frame), _) => {
-                let links = &state.links;
+                let (links, namespace) = (&state.links, frame.namespace.clone());
                 let is_allowed = |namespace: &str| self.placement.runs_namespace(node, namespace);
                 let mut send = |link, frame| {
                     let frame = ToNode::from(DispatcherFrame::Messaging(frame));
-                    links.get(&link).is_some_and(|(_, to)| to.offer(&frame))
+                    links
+                        .get(&link)
+                        .is_some_and(|(_, to)| to.offer_for(&namespace, &frame))
                 };
                 state.subjects.receive(link, frame, &is_allowed, &mut send);
             }

@@ -63,8 +63,10 @@ pub(crate) struct Origin {
 impl Links {
     /// Queues a frame, and returns whether it did: not without a link, or on a congested one.
     pub fn offer(&self, frame: messaging::FromNode) -> bool {
+        let namespace = frame.namespace.clone();
         let frame = FromNode::from(NodeFrame::Messaging(frame));
-        self.newest().is_some_and(|link| link.outbox.offer(&frame))
+        self.newest()
+            .is_some_and(|link| link.outbox.offer_for(&namespace, &frame))
     }
 
     /// Queues a frame that must not be lost: without room, the link ends. Returns whether there is a link.
@@ -128,6 +130,7 @@ impl Links {
     ) -> Result<(), Refusal> {
         let id = self.0.next_id.fetch_add(1, Relaxed);
         let delivery = origin.as_ref().map(|origin| origin.delivery);
+        let namespace = publish.from_namespace.clone();
         let frame = NodeFrame::Publish(Publish {
             id,
             delivery,
@@ -144,7 +147,7 @@ impl Links {
                     self.connected().await;
                     continue;
                 };
-                match link.publish(id, &frame).await {
+                match link.publish(id, &namespace, &frame).await {
                     Err(refusal) if refusal.kind() == RefusalKind::Unavailable => {
                         last = Some(refusal)
                     }
@@ -169,7 +172,7 @@ impl Links {
 }
 
 impl Link {
-    async fn publish(&self, id: u64, frame: &FromNode) -> Result<(), Refusal> {
+    async fn publish(&self, id: u64, namespace: &str, frame: &FromNode) -> Result<(), Refusal> {
         struct Pending<'a>(&'a Link, u64);
 
         impl Drop for Pending<'_> {
@@ -181,7 +184,7 @@ impl Link {
         let (sender, response) = oneshot::channel();
         self.pending.lock().insert(id, sender);
         let _pending = Pending(self, id);
-        if !self.outbox.offer(frame) {
+        if !self.outbox.offer_for(namespace, frame) {
             return Err(
                 RefusalKind::Unavailable.because("the connection to the leader is congested")
             );

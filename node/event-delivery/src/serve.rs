@@ -124,7 +124,7 @@ async fn perform(net: Arc<PodNet>, link: Arc<Link>, deliver: Deliver, mut share:
         result.unwrap_or_else(|failure| failure.of(deliver.id)),
     ));
     // A burst of large replies must not end the link. A link that makes no progress ends, and cancels this task.
-    while !link.outbox.offer(&frame) {
+    while !link.outbox.offer_for(&deliver.namespace, &frame) {
         sleep(CONGESTED_PAUSE).await;
     }
 }

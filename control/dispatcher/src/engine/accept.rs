@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use euston_events::config::{Broker, Name, SubscriptionKey};
 use euston_events::{EVENT_BYTES_MAX, Event, Filter, Refusal, RefusalKind};
+use euston_shares::Tenant;
 use prost::Message;
 
 use super::batch::Completion;
@@ -18,8 +19,9 @@ const ARRIVAL_TIME: &str = "knativearrivaltime";
 /// With the attributes of a dead letter, an entry of this size fits into a commit.
 const ENCODED_BYTES_MAX: usize = EVENT_BYTES_MAX + (256 << 10);
 /// The bytes and the steps that may wait for a commit. Further events are refused as unavailable.
-const STEP_BYTES_MAX: u64 = 32 << 20;
-const STEPS_MAX: usize = 100_000;
+pub(super) const STEP_BYTES_MAX: usize = 32 << 20;
+const STEP_BYTES_ASSURED: usize = 256 << 10;
+const STEPS_MAX: usize = 200_000;
 /// The backlog and the dead letters of a subscription without a Broker.
 const SOURCE_BYTES_MAX: u64 = 64 << 20;
 /// Replies may exceed the limits by this factor. Otherwise a full Broker could not complete its deliveries.
@@ -218,6 +220,17 @@ impl<W> Engine<W> {
         Ok(())
     }
 
+    /// One event for many Triggers can exceed the whole budget, so a namespace may always queue a little.
+    fn has_share(&self, namespace: &str, allowance: u64) -> bool {
+        let tenant = Tenant::namespace(namespace);
+        let (queued, _) = self.step_bytes.held(&tenant);
+        let assured = match allowance {
+            1 => STEP_BYTES_ASSURED,
+            _ => STEP_BYTES_MAX * allowance as usize,
+        };
+        queued < assured || self.step_bytes.admits(&tenant, 1)
+    }
+
     fn check_capacity(&self, namespace: &str, bytes: u64, allowance: u64) -> Result<(), Refusal> {
         let used = self.namespace_bytes.get(namespace).copied().unwrap_or(0);
         let quota = self.quotas.get(namespace).copied().unwrap_or(u64::MAX);
@@ -227,7 +240,7 @@ impl<W> Engine<W> {
             )))
         } else if bytes > 0 && !self.has_space {
             Err(RefusalKind::Full.because("a server has no disk space for more events"))
-        } else if self.step_bytes > STEP_BYTES_MAX * allowance
+        } else if !self.has_share(namespace, allowance)
             || self.steps.len() > STEPS_MAX * allowance as usize
         {
             Err(RefusalKind::Unavailable.because("too many events wait for the data log"))

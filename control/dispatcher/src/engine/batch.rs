@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use euston_data_log::EventChanges;
 use euston_events::Event;
 use euston_events::config::Name;
+use euston_shares::Tenant;
 use prost::Message;
 
 use super::subscription::{Backlog, Lane};
@@ -20,9 +21,14 @@ const RESULT_BYTES_MAX: usize = 256 << 10;
 /// How long results of deliveries wait for a commit with new events. A crash repeats the deliveries of about this time.
 const RESULT_DELAY: u64 = 50;
 
+/// The memory of a step with this entry. The fixed part also bounds their number.
+fn step_bytes(entry: &Entry) -> usize {
+    entry.length() as usize + 512
+}
+
 pub(super) enum Step<W> {
     /// With a sequence number, the entry is dropped unless that is a new one.
-    Append(Id, Lane, Entry, Option<u64>),
+    Append(Id, Lane, Entry, Option<u64>, Tenant),
     Save(Id),
     /// Happens when all earlier steps are durable.
     Then(Completion<W>),
@@ -90,9 +96,12 @@ impl<W> Engine<W> {
         if let Some(backlog) = self.backlogs.get_mut(&id) {
             backlog.queue(lane).reserve(&entry);
             backlog.used_at = self.now;
-            self.step_bytes += entry.length();
+            let owner = backlog.owner.as_ref();
+            let namespace = owner.map(|owner| &*owner.key.name.namespace);
+            let tenant = namespace.map_or(Tenant::CLUSTER, Tenant::namespace);
+            self.step_bytes.add(&tenant, step_bytes(&entry));
             self.steps
-                .push_back(Step::Append(id, lane, entry, sequence));
+                .push_back(Step::Append(id, lane, entry, sequence, tenant));
             self.count_bytes(id, Backlog::bytes);
         }
     }
@@ -122,7 +131,7 @@ impl<W> Engine<W> {
         self.select_dirty(&mut selection, RESULT_BYTES_MAX);
         while let Some(step) = self.steps.front() {
             let (id, bytes) = match step {
-                Step::Append(id, _, entry, _) => (Some(*id), entry.bytes.len()),
+                Step::Append(id, _, entry, ..) => (Some(*id), entry.bytes.len()),
                 Step::Save(id) => (Some(*id), 0),
                 Step::Then(_) => (None, 0),
             };
@@ -132,7 +141,8 @@ impl<W> Engine<W> {
                 break;
             }
             match self.steps.pop_front() {
-                Some(Step::Append(id, lane, entry, sequence)) => {
+                Some(Step::Append(id, lane, entry, sequence, tenant)) => {
+                    self.step_bytes.remove(&tenant, step_bytes(&entry));
                     self.stage(id, lane, entry, sequence);
                 }
                 step => completions.extend(step.and_then(Step::into_completion)),
@@ -160,7 +170,6 @@ impl<W> Engine<W> {
     }
 
     fn stage(&mut self, id: Id, lane: Lane, entry: Entry, sequence: Option<u64>) {
-        self.step_bytes -= entry.length();
         let Some(backlog) = self.backlogs.get_mut(&id).filter(|one| one.owner.is_some()) else {
             return;
         };

@@ -20,6 +20,7 @@ use bytes::Bytes;
 use euston_events::config::{Broker, Name, Status, Subscription, SubscriptionKey};
 use euston_events::link::Deliver;
 use euston_events::{Event, Refusal, RefusalKind};
+use euston_shares::Ledger;
 use prost::Message;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -93,7 +94,8 @@ pub(crate) struct Engine<W> {
     timers: BTreeSet<(u64, Id)>,
     /// What the next commits do, in order.
     steps: VecDeque<Step<W>>,
-    step_bytes: u64,
+    /// The entries in `steps`.
+    step_bytes: Ledger,
     /// The subscriptions whose record is out of date, and since when.
     dirty: VecDeque<(Id, u64)>,
     /// The subscriptions and completions of the commit in progress.
@@ -129,7 +131,7 @@ impl<W> Engine<W> {
             flights_checked_until: 0,
             timers: BTreeSet::new(),
             steps: VecDeque::new(),
-            step_bytes: 0,
+            step_bytes: Ledger::new(accept::STEP_BYTES_MAX, 0),
             dirty: VecDeque::new(),
             committing: None,
             // Late results from an earlier engine on the same links then match nothing.

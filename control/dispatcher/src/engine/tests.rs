@@ -1,7 +1,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use euston_events::config::Subscription;
+use euston_events::config::{Name, Subscription};
 use euston_events::{Filter, RefusalKind};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -339,4 +339,26 @@ fn an_event_for_many_triggers_is_accepted_after_all_its_commits() {
     }
     world.crash();
     assert_eq!(world.respond_to_all(202).len(), 600);
+}
+
+#[test]
+fn a_namespace_that_outpaces_the_data_log_leaves_room_for_another() {
+    let mut world = World::new(u64::MAX, vec![("all", trigger(Filter::All(Vec::new())))]);
+    let (quiet, mut its_trigger) = (Name::new("quiet", "default"), key("all"));
+    its_trigger.name.namespace.clone_from(&quiet.namespace);
+    let World {
+        engine, settings, ..
+    } = &mut world;
+    engine.set_broker(&quiet, settings.brokers.get(&broker()).cloned());
+    engine.set_subscription(
+        &its_trigger,
+        settings.subscriptions.get(&key("all")).cloned(),
+    );
+    for id in 1..=40 {
+        engine.publish(Producer::User, &broker(), event(id, "a", 1_000_000), id);
+    }
+    engine.publish(Producer::User, &quiet, event(0, "a", 10), 0);
+    assert!(world.result().is_ok());
+    let refusal = world.responses[&40].as_ref().unwrap_err();
+    assert_eq!(refusal.kind(), RefusalKind::Unavailable);
 }

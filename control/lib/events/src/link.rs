@@ -280,3 +280,15 @@ pub async fn exchange<In: Message + Default>(
     outbox.close();
     ended
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_namespace_leaves_room_in_the_queue_for_another() {
+        let (outbox, frame) = (Outbox::default(), vec![0_u8; EVENT_BYTES_MAX]);
+        while outbox.offer_for("greedy", &frame) {}
+        assert!(outbox.offer_for("quiet", &frame));
+    }
+}
