@@ -11,6 +11,8 @@ shopt -s nullglob
 
 # These start clusters of processes, and keep the cores busy by themselves.
 exclusive=(euston/journeys)
+# These start first, so that none runs alone at the end.
+long=(raft-store/raft_store euston-tests/integration)
 
 # record QUEUE PROGRAM ARGS...
 record() {
@@ -21,6 +23,7 @@ record() {
     program=${1##*/}
     name=$CARGO_PKG_NAME/${program%-*}
     [[ " ${exclusive[*]} " != *" $name "* ]] || group=exclusive
+    [[ " ${long[*]} " != *" $name "* ]] || group=long
     # These tests wait for their clusters much of the time, so one per core would leave the cores idle.
     [[ $name != euston/journeys ]] || export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))}
     job=$queue/$group/$program
@@ -78,7 +81,7 @@ run_all() {
     printf '%s\0' "${@:2}" | xargs -0 -n 1 -P "$1" "$self" --run
 }
 # 101 is cargo's status for a failed test.
-run_all "$jobs" "$queue"/concurrent/* || status=101
+run_all "$jobs" "$queue"/long/* "$queue"/concurrent/* || status=101
 run_all 1 "$queue"/exclusive/* || status=101
 
 results=("$queue"/*/*/result)
