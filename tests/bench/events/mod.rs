@@ -17,6 +17,7 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::Setting;
+use crate::counters::Counters;
 use crate::load::Load;
 use crate::machine::{cpu_ticks, resident_bytes};
 use crate::progress;
@@ -231,7 +232,7 @@ async fn zero(at: &Setting<'_>, broker: &Broker, apps: u32, rows: &mut Rows) -> 
 }
 
 /// A value of each server's process.
-fn of_servers(broker: &Broker, read: fn(u32) -> anyhow::Result<u64>) -> anyhow::Result<Vec<u64>> {
+fn of_servers<T>(broker: &Broker, read: fn(u32) -> anyhow::Result<T>) -> anyhow::Result<Vec<T>> {
     let processes = broker.servers.processes.iter();
     processes.map(|process| read(process.id()?)).collect()
 }
@@ -250,11 +251,16 @@ async fn idle(
         broker.subscribe(pairs).await?;
         sleep(SETTLE).await;
         let ticks = || anyhow::Ok(of_servers(broker, cpu_ticks)?.iter().sum::<u64>());
-        let before = ticks()?;
+        let (before, counters) = (ticks()?, of_servers(broker, Counters::read)?);
         sleep(window).await;
         let value = (ticks()? - before) as f64 / window.as_secs_f64();
         let unit = "% of a core, all servers";
         rows.push(&format!("{count} Triggers"), Figure::Amount { value, unit });
+        for (now, before) in of_servers(broker, Counters::read)?.iter().zip(&counters) {
+            let value = now.since(before).context_switches as f64 / window.as_secs_f64();
+            let unit = "context switches/s, one server";
+            rows.push(&format!("{count} Triggers"), Figure::Amount { value, unit });
+        }
     }
     Ok(())
 }
