@@ -38,7 +38,7 @@ pub enum Quota {
     /// They fail while the `NOSPACE` alarm is active.
     #[default]
     Enforced,
-    /// They succeed, because they are a step towards deleting data. The caller bounds how much they add.
+    /// They succeed, also on a full disk, because they are a step towards deleting data. The caller bounds how much they add.
     Exempt,
 }
 

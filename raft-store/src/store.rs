@@ -175,13 +175,27 @@ impl Store {
             false => Ok(()),
         };
         // The newer command only where it is needed, so that older programs can usually still read the log.
-        let command = match (space, quota) {
-            (Err(Error::NoSpace), Quota::Exempt) if self.feature_level() >= EXEMPT_TXN_SINCE => {
-                Command::ExemptTxn(txn)
-            }
-            (space, _) => space.map(|()| Command::Txn(txn))?,
+        let is_exempt = |error: &Error| {
+            matches!(error, Error::NoSpace | Error::DiskFull { .. })
+                && quota == Quota::Exempt
+                && self.feature_level() >= EXEMPT_TXN_SINCE
         };
-        match self.propose("a transaction", bytes, &command).await? {
+        let mut command = match space {
+            Err(error) if is_exempt(&error) => Command::ExemptTxn(txn),
+            space => space.map(|()| Command::Txn(txn))?,
+        };
+        let outcome = loop {
+            match (
+                self.propose("a transaction", bytes, &command).await,
+                command,
+            ) {
+                (Err(error), Command::Txn(txn)) if is_exempt(&error) => {
+                    command = Command::ExemptTxn(txn)
+                }
+                (outcome, _) => break outcome?,
+            }
+        };
+        match outcome {
             Outcome::Txn(outcome) => outcome,
             other => Err(misanswered(&other)),
         }

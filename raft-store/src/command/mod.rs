@@ -88,6 +88,18 @@ pub(crate) fn format_of(entry: &[u8]) -> u8 {
 }
 
 impl Command {
+    /// Whether it deletes data, or is a step towards that.
+    pub(crate) fn is_deletion(&self) -> bool {
+        match self {
+            Self::Txn(txn) => !txn.has_puts(),
+            Self::ExemptTxn(_) => true,
+            Self::FileTxn(_, ops) => {
+                !ops.is_empty() && ops.iter().all(|op| matches!(op, FileOp::Remove(_)))
+            }
+            _ => false,
+        }
+    }
+
     /// Encodes the command for the log.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let message = proto::Command {

@@ -84,7 +84,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                     return Err(Refusal::Again);
                 }
                 // The sender rejects it once it knows that the group is read-only, or finds the next leader.
-                if !self.has_space_to_lead() {
+                if !self.has_space_to_lead() && !self.may_use_reserves(command) {
                     return Err(Refusal::Again);
                 }
                 // Copy a forwarded command, so that the entry does not keep the larger receive

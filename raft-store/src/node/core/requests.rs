@@ -89,7 +89,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                 what: "this operation needs a newer version on all members; finish the upgrade",
             });
         }
-        self.read_only()
+        self.read_only().filter(|_| !self.may_use_reserves(entry))
     }
 
     /// Handles the leader's rejection of a local proposal.

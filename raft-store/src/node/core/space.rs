@@ -2,11 +2,13 @@
 //!
 //! A member with a full disk continues on its reserve (see [`crate::node::reserve`]). The group accepts commands while a
 //! majority of voters has free space, and a leader without free space transfers leadership to one of them. Otherwise the
-//! group is read-only, so that the reserves last for elections.
+//! group is read-only, apart from deletions. Those stop too before the reserves end, so that these last for elections.
 
+use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
 
 use super::{Core, Disk, Outlet};
+use crate::command::Command;
 use crate::error::Error;
 use crate::member::DiskSpace;
 
@@ -38,6 +40,19 @@ impl<D: Disk, O: Outlet> Core<D, O> {
     /// Whether this member, as the leader, may append commands.
     pub(super) fn has_space_to_lead(&self) -> bool {
         self.raft.store().space() == DiskSpace::Available && self.read_only().is_none()
+    }
+
+    /// Whether a command may be written on full disks: it is a deletion, and this member and a majority have reserves left.
+    pub(super) fn may_use_reserves(&self, entry: &Bytes) -> bool {
+        let raft = &self.raft.raft;
+        let has_reserve = |id: &u64| self.space_of(*id) != DiskSpace::Exhausted;
+        let voters = raft.prs().conf().voters().ids();
+        let writable = voters
+            .iter()
+            .filter(|id| has_reserve(id) && self.is_reachable(*id));
+        has_reserve(&raft.id)
+            && writable.count() > voters.iter().count() / 2
+            && Command::decode(entry).is_ok_and(|command| command.is_deletion())
     }
 
     /// Transfers leadership from a member with a full disk to the most up-to-date voter with free space.

@@ -228,7 +228,7 @@ fn one_full_disk_does_not_stop_the_others() {
 }
 
 #[test]
-fn a_group_of_full_disks_is_read_only_and_still_elects_leaders() {
+fn a_group_of_full_disks_accepts_only_deletions_and_still_elects_leaders() {
     for space in [DiskSpace::Full, DiskSpace::Exhausted] {
         let mut world = World::quiet(1, conditions(2, 2));
         for id in world.up() {
@@ -242,6 +242,9 @@ fn a_group_of_full_disks_is_read_only_and_still_elects_leaders() {
             let error = world.outcome(write).unwrap_err();
             assert!(matches!(error, Error::DiskFull { .. }), "{error}");
             assert!(!error.outcome_unknown());
+            let deletion = crate::Txn::delete(crate::KeyRange::key("unused"));
+            let deletion = world.propose(id, Command::Txn(deletion).encode());
+            assert_eq!(world.outcome(deletion).is_ok(), space == DiskSpace::Full);
         }
         for id in world.up() {
             world.set_space(id, DiskSpace::Available);
