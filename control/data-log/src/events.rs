@@ -116,7 +116,12 @@ impl EventLog {
 
     /// Whether the servers' disks allow growth.
     pub fn has_space(&self) -> bool {
-        space::usable_bytes(&self.files.0, self.free_bytes.load(Ordering::Relaxed)) > 0
+        self.free_bytes() > 0
+    }
+
+    /// The bytes that the fullest server's disk can still take.
+    pub fn free_bytes(&self) -> u64 {
+        space::usable(&self.files.0, self.free_bytes.load(Ordering::Relaxed)).bytes
     }
 
     /// Returns when a majority of the servers has the changes on disk.

@@ -33,10 +33,10 @@ pub(crate) async fn update<T>(
         match changes.filter(|_| result.is_ok()) {
             None if is_current => return result,
             None => {}
-            Some((txn, files)) => {
+            Some((quota, (txn, files))) => {
                 let write = async {
                     match files.is_empty() {
-                        true => store.txn(txn).await,
+                        true => store.txn_with_quota(txn, quota).await,
                         false => store.txn_with_files(txn, files).await,
                     }
                 };
@@ -100,7 +100,10 @@ async fn wait_for_leader(store: &Store) -> Result<(), Error> {
     }
 }
 
-type Changes = Option<(raft_store::Txn, Vec<raft_store::FileOp>)>;
+type Changes = Option<(
+    raft_store::Quota,
+    (raft_store::Txn, Vec<raft_store::FileOp>),
+)>;
 
 fn evaluate<T>(
     store: &Store,
@@ -122,7 +125,7 @@ fn evaluate<T>(
         now.unwrap_or_default().as_secs(),
         store.status().cluster_id,
     );
-    (decide(&mut tx), tx.finish())
+    (decide(&mut tx), Some(tx.quota).zip(tx.finish()))
 }
 
 fn unavailable(error: &raft_store::Error) -> Error {

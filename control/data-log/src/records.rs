@@ -5,8 +5,9 @@
 //! c/NAMESPACE/NAME/CONTAINER               Container
 //! o/NAMESPACE/NAME/LENGTH CONTAINER OBJECT Object; LENGTH is that of CONTAINER, in two bytes
 //! u/NAMESPACE/NAME/FILE                    Upload
-//! g/TIME FILE                              empty: the content of a replaced object, to be removed after TIME
+//! g/TIME FILE                              Garbage: the content of a replaced object, to be removed after TIME
 //! full/MEMBER                              empty: this member's disk is nearly full
+//! free/MEMBER                              Space: what this member's disk can still take
 //! e/writer                                 Writer
 //! e/r/NAME                                 a record of the event dispatcher, which defines it
 //! ```
@@ -19,10 +20,21 @@ use raft_store::FileId;
 
 pub(crate) const DATABASES: &str = "d/";
 pub(crate) const UPLOADS: &str = "u/";
+/// The prefixes that a namespace follows.
+pub(crate) const OF_NAMESPACES: [&str; 4] = [DATABASES, "c/", "o/", UPLOADS];
 pub(crate) const GARBAGE: &str = "g/";
 pub(crate) const EVENT_WRITER: &str = "e/writer";
 pub(crate) const EVENT_RECORDS: &str = "e/r/";
 pub(crate) const ID_BYTES: usize = size_of::<u128>();
+
+/// Empty if an earlier release wrote it.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Garbage {
+    #[prost(string, tag = "1")]
+    pub(crate) namespace: String,
+    #[prost(uint64, tag = "2")]
+    pub(crate) size: u64,
+}
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Database {
@@ -183,6 +195,13 @@ pub(crate) fn name_of_upload(key: &[u8]) -> Option<&[u8]> {
     rest.get(..rest.len().checked_sub(ID_BYTES + 1)?)
 }
 
+pub(crate) fn namespace_of(key: &[u8]) -> Option<&[u8]> {
+    let rest = OF_NAMESPACES
+        .iter()
+        .find_map(|prefix| key.strip_prefix(prefix.as_bytes()))?;
+    rest.split(|byte| *byte == b'/').next()
+}
+
 pub(crate) fn containers(name: &Name) -> Bytes {
     format!("c/{name}/").into()
 }
@@ -219,4 +238,9 @@ pub(crate) fn garbage(until: u64, file: &[u8]) -> Bytes {
 
 pub(crate) fn full(member: u64) -> Bytes {
     format!("full/{member:016x}").into()
+}
+
+/// The space that a member has for data.
+pub(crate) fn free(member: u64) -> Bytes {
+    format!("free/{member:016x}").into()
 }

@@ -1,6 +1,6 @@
 //! Calls from nodes, and the administration of databases. Every server can serve all of them.
 
-use std::hash::{BuildHasher, RandomState};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -28,8 +28,6 @@ use crate::{space, transfer};
 /// How long a call waits for this server's member to start.
 const START_WAIT: Duration = Duration::from_secs(2);
 const REPORT_WAIT: Duration = Duration::from_secs(1);
-/// Writes to one blob store conflict, so each server makes one at a time. Stores share this many locks.
-const WRITE_LOCKS: usize = 64;
 
 /// The data log, as one server serves it. Clones share it.
 #[derive(Clone)]
@@ -41,8 +39,8 @@ struct Inner {
     member: watch::Receiver<Member>,
     free_bytes: Arc<AtomicU64>,
     catalog: Arc<dyn Catalog>,
-    write_locks: [Mutex<()>; WRITE_LOCKS],
-    hasher: RandomState,
+    /// Writes to one blob store conflict, so each server makes one at a time.
+    write_locks: std::sync::Mutex<HashMap<Name, Arc<Mutex<()>>>>,
     usage: std::sync::Mutex<Usage>,
     metrics: Metrics,
 }
@@ -120,8 +118,7 @@ impl Service {
             member,
             free_bytes,
             catalog,
-            write_locks: std::array::from_fn(|_| Mutex::new(())),
-            hasher: RandomState::new(),
+            write_locks: std::sync::Mutex::default(),
             usage: std::sync::Mutex::default(),
             metrics: Metrics::new(),
         }))
@@ -243,15 +240,25 @@ impl Service {
 
     async fn capacity(&self, store: &Store, name: &Name) -> Result<Capacity, Error> {
         let limits = self.0.catalog.limits(name).await?;
-        let usage = || self.0.usage.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut usage = self.0.usage.lock().unwrap_or_else(PoisonError::into_inner);
+        let (used_by_others, held) = (usage.of_others(store, name)?, usage.of_namespace(name));
+        drop(usage);
+        let free_here = self.0.free_bytes.load(Ordering::Relaxed);
         Ok(Capacity {
             limits,
-            used_by_others: match limits.namespace_bytes {
-                u64::MAX => 0,
-                _ => usage().of_others(store, name)?,
-            },
-            disk_bytes: space::usable_bytes(store, self.0.free_bytes.load(Ordering::Relaxed)),
+            used_by_others,
+            disk_bytes: space::usable(store, free_here).share(held),
         })
+    }
+
+    fn write_lock(&self, name: &Name) -> Arc<Mutex<()>> {
+        let mut locks = self
+            .0
+            .write_locks
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        locks.entry(name.clone()).or_default().clone()
     }
 
     async fn call(&self, node: &str, name: &Name, call: Call) -> Result<Reply, Error> {
@@ -370,7 +377,7 @@ impl Service {
             Call::StatObject(_) => return log::update(&store, decide).await,
             _ => {}
         }
-        let lock = &self.0.write_locks[self.0.hasher.hash_one(name) as usize % WRITE_LOCKS];
+        let lock = self.write_lock(name);
         let Ok(_turn) = timeout(CALL_TIMEOUT / 5, lock.lock()).await else {
             return Err(Error::Unavailable(format!(
                 "too many writes to {name} are waiting for a quorum of the servers"
@@ -521,6 +528,26 @@ impl Service {
             Some(members.iter().any(|one| one.id == id && !one.learner))
         };
         !self.is_created() || votes() == Some(true)
+    }
+
+    /// The names of the reachable servers whose disks keep all data from growing.
+    pub fn full_servers(&self) -> Vec<String> {
+        let names = || {
+            let (control, store) = (self.0.control.as_ref()?, self.running()?);
+            let full: Vec<u64> = space::reachable(&store)
+                .filter(|id| space::is_marked_full(&store, *id))
+                .collect();
+            let (roster, members) = (Roster::local(control).ok()?, store.members());
+            let is_full = |server| {
+                plan::member_of(&roster, &members, server).is_some_and(|id| full.contains(&id))
+            };
+            let servers = control
+                .members()
+                .into_iter()
+                .filter(|server| is_full(server.id));
+            Some(servers.map(|server| server.name).collect())
+        };
+        names().unwrap_or_default()
     }
 
     /// Whether a call that failed here with this error should go to another server.

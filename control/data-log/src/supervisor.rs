@@ -339,20 +339,22 @@ impl Supervisor {
         self.control.txn(txn).await.map(|_| true)
     }
 
-    async fn measure_disk(&self) -> u64 {
+    async fn measure_disk(&self) -> Option<space::Space> {
         let directory = self.directory.clone();
-        match blocking(move || space::free_bytes(directory.path())).await {
-            Ok(free) => self.free_bytes.store(free, Ordering::Relaxed),
-            Err(error) => tracing::warn!(%error, "cannot measure the free disk space"),
-        }
-        self.free_bytes.load(Ordering::Relaxed)
+        let free = blocking(move || space::measure(directory.path())).await;
+        let free = free
+            .inspect_err(|error| tracing::warn!(%error, "cannot measure the free disk space"))
+            .ok()?;
+        self.free_bytes.store(free.bytes, Ordering::Relaxed);
+        Some(free)
     }
 
     /// Publishes the state of the disk, and on the leader removes expired files.
     async fn maintain(&self, store: &Store) -> std::convert::Infallible {
         loop {
-            let is_full = self.measure_disk().await == 0;
-            if let Err(error) = space::publish(store, is_full).await {
+            if let Some(free) = self.measure_disk().await
+                && let Err(error) = space::publish(store, free).await
+            {
                 tracing::debug!(%error, "cannot publish the state of the disk");
             }
             let is_leader = store.leader() == Some(store.status().member_id);

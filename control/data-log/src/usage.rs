@@ -1,4 +1,4 @@
-//! The bytes that each namespace uses, for quotas. They are counted once, and then updated from the log's history.
+//! The bytes that each namespace uses, for quotas and shares. They are counted once, and then updated from the log's history.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,12 @@ use futures::FutureExt;
 use raft_store::{EventKind, KeyRange, KeyValue, RangeRequest, Revision, Store};
 
 use crate::log::store_error;
-use crate::records::{self, DATABASES, Database, UPLOADS, Upload};
+use crate::records::{self, DATABASES, Database, Upload};
+use crate::space::Space;
+
+/// What the store keeps for a record beside its key and value, and the disk for a file beside its content.
+const RECORD_OVERHEAD_BYTES: u64 = 384;
+const FILE_OVERHEAD_BYTES: u64 = 2048;
 
 /// The sizes of all databases, with their unfinished objects, as of one revision.
 #[derive(Default)]
@@ -16,6 +21,8 @@ pub(crate) struct Usage {
     position: Option<(u64, Revision)>,
     /// By `NAMESPACE` and by `NAMESPACE/NAME`. Entries of 0 bytes are removed.
     bytes: HashMap<Box<[u8]>, u64>,
+    /// By namespace, what quotas do not count: records, files, and the content of replaced objects.
+    records: HashMap<Box<[u8]>, Space>,
 }
 
 impl Usage {
@@ -32,10 +39,35 @@ impl Usage {
         Ok(of(name.namespace()).saturating_sub(of(&name.to_string())))
     }
 
+    /// What a database's namespace has, as of the last [`Self::of_others`].
+    pub(crate) fn of_namespace(&self, name: &Name) -> Space {
+        let namespace = name.namespace().as_bytes();
+        let mut held = self.records.get(namespace).copied().unwrap_or_default();
+        held.bytes += self.bytes.get(namespace).unwrap_or(&0);
+        held
+    }
+
+    fn change_records(
+        &mut self,
+        namespace: &[u8],
+        record: &KeyValue,
+        bytes: u64,
+        apply: fn(u64, u64) -> u64,
+    ) {
+        let size = (record.key.len() + record.value.len()) as u64 + RECORD_OVERHEAD_BYTES;
+        let held = self.records.entry(namespace.into()).or_default();
+        held.bytes = apply(held.bytes, bytes + FILE_OVERHEAD_BYTES);
+        (held.files, held.record_bytes) = (apply(held.files, 1), apply(held.record_bytes, size));
+        if held.files == 0 {
+            self.records.remove(namespace);
+        }
+    }
+
     fn count(&mut self, store: &Store) -> Result<Revision, Error> {
         self.bytes.clear();
+        self.records.clear();
         let revision = store.revision();
-        for prefix in [DATABASES, UPLOADS] {
+        for prefix in records::OF_NAMESPACES.into_iter().chain([records::GARBAGE]) {
             let request = RangeRequest {
                 at_revision: Some(revision),
                 ..RangeRequest::new(KeyRange::prefix(prefix))
@@ -69,6 +101,12 @@ impl Usage {
     }
 
     fn change(&mut self, record: &KeyValue, apply: fn(u64, u64) -> u64) -> Result<(), Error> {
+        if let Some(namespace) = records::namespace_of(&record.key) {
+            self.change_records(namespace, record, 0, apply);
+        } else if record.key.starts_with(records::GARBAGE.as_bytes()) {
+            let garbage: records::Garbage = records::decode(record.value.clone())?;
+            self.change_records(garbage.namespace.as_bytes(), record, garbage.size, apply);
+        }
         let (name, size) = if let Some(name) = record.key.strip_prefix(DATABASES.as_bytes()) {
             (
                 name,

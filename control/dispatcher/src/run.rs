@@ -126,7 +126,7 @@ fn install(shared: &Shared, log: &EventLog) -> Result<(), Error> {
         for (link, (node, _)) in &state.links {
             engine.add_link(*link, node);
         }
-        engine.has_space = log.has_space();
+        engine.free_bytes = log.free_bytes();
         (state.engine, state.files) = (Some(engine), Some(log.files()));
         (state.problem, state.has_new_availability) = (None, true);
         shared.changed.notify_one();
@@ -165,14 +165,19 @@ async fn commit_when_due(
 ) -> Result<(), Error> {
     let mut measured_at = 0;
     loop {
-        let has_space = (shared.now() > measured_at + SPACE_INTERVAL).then(|| log.has_space());
+        let free_bytes = (shared.now() > measured_at + SPACE_INTERVAL).then(|| log.free_bytes());
         let next = with_engine(shared, |engine| {
-            if let Some(has_space) = has_space {
-                (engine.has_space, measured_at) = (has_space, engine.now);
+            if let Some(free_bytes) = free_bytes {
+                (engine.free_bytes, measured_at) = (free_bytes, engine.now);
             }
             let is_due = engine.next_commit().is_some_and(|due| due <= engine.now);
             let is_done = engine.is_stopping && engine.is_settled();
-            (!is_done).then(|| (is_due.then(|| engine.begin_commit()), engine.has_space))
+            (!is_done).then(|| {
+                (
+                    is_due.then(|| engine.begin_commit()),
+                    is_due || engine.has_space(),
+                )
+            })
         });
         match next.flatten() {
             None => return Ok(()),

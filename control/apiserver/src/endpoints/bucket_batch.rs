@@ -71,11 +71,13 @@ impl Api {
         body: Body,
         count: impl Fn(u16),
     ) -> Result<Response> {
-        let _slot = self.bucket_slots.acquire().await?;
         let deadline = Instant::now() + CALL_TIMEOUT;
         let (body, _charge) = self.budget.charge(body);
         let batch = timeout_at(deadline, read(body)).await;
         let batch = batch.map_err(|_| timed_out())??;
+        let mut namespaces: Vec<&str> = batch.calls.iter().map(|call| &*call.namespace).collect();
+        namespaces.dedup();
+        let _slot = self.bucket_slots.acquire(&namespaces).await?;
 
         // Queue all writes before waiting for any, so that they are committed together.
         let mut calls = Vec::with_capacity(batch.calls.len());

@@ -56,7 +56,15 @@ pub async fn run(service: Service, api: ApiServer) {
         let mut inputs = None;
         let read_if_changed = async {
             let position = service.position().await?;
-            inputs = position.map(|position| (position, count, revision, quotas.revision()));
+            inputs = position.map(|position| {
+                (
+                    position,
+                    count,
+                    revision,
+                    quotas.revision(),
+                    service.full_servers(),
+                )
+            });
             match inputs.is_some() && inputs == settled {
                 true => Ok(None),
                 false => read(&service).await.map(Some),
@@ -130,7 +138,11 @@ async fn read(service: &Service) -> Result<Log, Error> {
     {
         return Ok(Log::Disabled(why));
     }
-    service.list().await.map(Log::Listed)
+    let (summaries, full) = (service.list().await?, service.full_servers());
+    Ok(match full.is_empty() {
+        true => Log::Listed(summaries),
+        false => Log::DiskFull(summaries, full),
+    })
 }
 
 async fn within_limit<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {

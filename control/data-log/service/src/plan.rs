@@ -22,6 +22,8 @@ const PAGE_BYTES: u64 = 4096;
 /// The state of the data log, read after the objects.
 pub(crate) enum Log {
     Listed(Vec<Summary>),
+    /// The same, while these servers have no space for it.
+    DiskFull(Vec<Summary>, Vec<String>),
     /// It cannot be created yet, for this reason.
     Disabled(String),
     /// It has not responded for some time.
@@ -100,7 +102,7 @@ pub(crate) fn steps(
     now: Timestamp,
 ) -> Vec<(Name, Step)> {
     let summaries = match log {
-        Log::Listed(summaries) => &summaries[..],
+        Log::Listed(summaries) | Log::DiskFull(summaries, _) => &summaries[..],
         Log::Disabled(_) | Log::Unavailable => &[],
     };
     let mut used: HashMap<&str, u64> = HashMap::new();
@@ -209,6 +211,13 @@ fn readiness(
         (_, Some(found)) if is_full(found.size, object.bytes_max()) => {
             ("Full", "the database has reached spec.maxSize".to_owned())
         }
+        (Log::DiskFull(_, servers), _) => (
+            "Full",
+            format!(
+                "no database can grow until there is more free disk space on {}",
+                servers.join(", ")
+            ),
+        ),
         _ if is_namespace_full => (
             "Full",
             format!("the namespace has reached its ResourceQuota for {QUOTA_BYTES}"),

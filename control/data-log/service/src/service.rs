@@ -1,5 +1,6 @@
 //! The routes behind `euston db`.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -19,12 +20,12 @@ use euston_data_log::{Service, Summary};
 use euston_kinds::data::Database;
 use euston_machine::describe;
 use euston_management::{api_failure, failure, stream_reply};
+use euston_shares::{Permit, Pool, Tenant};
 use euston_tls::HttpsClient;
 use futures::{StreamExt, TryStreamExt};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{Method, StatusCode};
 use serde::Deserialize;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::catalog::{api_client, call};
 use crate::forward;
@@ -32,12 +33,12 @@ use crate::protocol::{Availability, DATABASES};
 
 /// How long an export waits for its client to read on. The response then ends short of its length.
 const EXPORT_STALL_MAX: Duration = Duration::from_secs(60);
-/// Requests at a time on one server, each of which may hold two messages. Further ones are refused.
+/// Requests at a time on one server, each of which may hold two messages. Those beyond a share are refused.
 const OPERATIONS_MAX: usize = 32;
 /// For the body of a request to execute.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
-static OPERATIONS: Semaphore = Semaphore::const_new(OPERATIONS_MAX);
+static OPERATIONS: LazyLock<Pool> = LazyLock::new(|| Pool::new(OPERATIONS_MAX));
 
 #[derive(Clone)]
 struct Databases {
@@ -115,10 +116,11 @@ impl Databases {
         &self,
         caller: &Caller,
         may_create: bool,
-    ) -> Result<(Name, Option<Summary>, SemaphorePermit<'static>), Response> {
+    ) -> Result<(Name, Option<Summary>, Permit), Response> {
         let name = Name::new(caller.namespace(), caller.name());
         let name = name.map_err(|error| failure(StatusCode::BAD_REQUEST, &error.to_string()))?;
-        let permit = OPERATIONS.try_acquire().map_err(|_| {
+        let tenant = Tenant::application(name.namespace(), name.name());
+        let permit = OPERATIONS.try_acquire(&tenant, 1).ok_or_else(|| {
             let why = "this server has too many database operations in progress";
             failure(StatusCode::TOO_MANY_REQUESTS, why)
         })?;

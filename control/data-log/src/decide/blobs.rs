@@ -113,7 +113,11 @@ impl BlobStore<'_, '_> {
         self.database.size = self.database.size.saturating_sub(object.size);
         self.database.entries = self.database.entries.saturating_sub(1);
         let until = self.tx.now + READABLE_SECONDS;
-        self.tx.put(records::garbage(until, &object.file), &());
+        let garbage = records::Garbage {
+            namespace: self.name.namespace().to_owned(),
+            size: object.size,
+        };
+        self.tx.put(records::garbage(until, &object.file), &garbage);
     }
 
     /// Counts a container or object. Names and empty objects have no size, but take space.
@@ -122,7 +126,7 @@ impl BlobStore<'_, '_> {
         let allowed = limits.database_bytes.min(limits.namespace_bytes) / ENTRY_BYTES;
         let allowed = allowed.max(ENTRIES_MIN);
         let why = if capacity.disk_bytes == 0 {
-            "the servers have no free space".to_owned()
+            "the servers have no free space for its namespace".to_owned()
         } else if is_new && self.database.entries >= allowed {
             format!("its limit allows {allowed} containers and objects")
         } else {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use euston_data::{Error, Kind, Name};
 use prost::Message;
 use raft_store::{
-    Compare, CompareOp, FILE_BYTES_MAX, FileOp, KeyRange, KeyValue, Op, Revision, Txn,
+    Compare, CompareOp, FILE_BYTES_MAX, FileOp, KeyRange, KeyValue, Op, Quota, Revision, Txn,
 };
 
 use crate::catalog::Limits;
@@ -27,6 +27,8 @@ pub(crate) struct Transaction<'a> {
     pub(crate) group: u64,
     txn: Txn,
     files: Vec<FileOp>,
+    /// [`Quota::Exempt`] for a step of a deletion, which a full disk does not stop.
+    pub(crate) quota: Quota,
 }
 
 impl<'a> Transaction<'a> {
@@ -37,6 +39,7 @@ impl<'a> Transaction<'a> {
             group,
             txn: Txn::default(),
             files: Vec::new(),
+            quota: Quota::Enforced,
         }
     }
 
@@ -138,7 +141,7 @@ pub(crate) struct Capacity {
     pub(crate) limits: Limits,
     /// The bytes of the namespace's other databases, with their unfinished objects.
     pub(crate) used_by_others: u64,
-    /// What the servers' disks can still take.
+    /// What the servers' disks can still take from its namespace.
     pub(crate) disk_bytes: u64,
 }
 
@@ -150,7 +153,10 @@ impl Capacity {
         let disk = size.saturating_add(self.disk_bytes).min(FILE_BYTES_MAX);
         let limit = self.limits.database_bytes;
         let bound = (limit, "its spec.maxSize").min((quota, "the namespace's quota"));
-        bound.min((disk, "the free disk space of the servers"))
+        bound.min((
+            disk,
+            "the namespace's share of the free disk space of the servers",
+        ))
     }
 
     /// Allows any size up to the present one.

@@ -1,7 +1,7 @@
 //! Removal of databases, of replaced objects' content and of abandoned uploads, in steps of bounded size.
 
 use euston_data::{Error, Name};
-use raft_store::{FileOp, KeyRange, Revision};
+use raft_store::{FileOp, KeyRange, Quota, Revision};
 
 use super::{Transaction, sqlite, uploads};
 use crate::records::{self, Database, Object, Upload};
@@ -23,6 +23,7 @@ pub(crate) fn begin_deletion(
     if tx.created_at(records::database(name))? != Some(created) {
         return Ok(false);
     }
+    tx.quota = Quota::Exempt;
     (database.is_deleting, database.owner) = (true, None);
     tx.put(records::database(name), &database);
     Ok(database.is_leased)

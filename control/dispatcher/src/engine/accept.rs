@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use euston_events::config::{Broker, Name, SubscriptionKey};
 use euston_events::{EVENT_BYTES_MAX, Event, Filter, Refusal, RefusalKind};
-use euston_shares::Tenant;
+use euston_shares::{Ledger, Tenant};
 use prost::Message;
 
 use super::batch::Completion;
@@ -231,6 +231,20 @@ impl<W> Engine<W> {
         queued < assured || self.step_bytes.admits(&tenant, 1)
     }
 
+    /// Whether `bytes` more are within the share of a namespace that has `used`.
+    fn fits_disk(&self, used: u64, bytes: u64) -> bool {
+        let tenant = Tenant::namespace("");
+        let mut disk = Ledger::new(used.saturating_add(self.free_bytes) as usize, 0);
+        disk.add(&tenant, used as usize);
+        disk.admits(&tenant, bytes as usize)
+    }
+
+    /// Whether the disks have space for more events of every namespace.
+    pub(crate) fn has_space(&self) -> bool {
+        let most = self.namespace_bytes.values().copied().max();
+        self.fits_disk(most.unwrap_or(0), STEP_BYTES_MAX as u64)
+    }
+
     fn check_capacity(&self, namespace: &str, bytes: u64, allowance: u64) -> Result<(), Refusal> {
         let used = self.namespace_bytes.get(namespace).copied().unwrap_or(0);
         let quota = self.quotas.get(namespace).copied().unwrap_or(u64::MAX);
@@ -238,8 +252,9 @@ impl<W> Engine<W> {
             Err(RefusalKind::Full.because(format!(
                 "the events of the namespace {namespace} use {used} bytes of its quota of {quota}"
             )))
-        } else if bytes > 0 && !self.has_space {
-            Err(RefusalKind::Full.because("a server has no disk space for more events"))
+        } else if bytes > 0 && !self.fits_disk(used, bytes) {
+            Err(RefusalKind::Full
+                .because("a server has no disk space for more events of this namespace"))
         } else if !self.has_share(namespace, allowance)
             || self.steps.len() > STEPS_MAX * allowance as usize
         {

@@ -72,8 +72,8 @@ pub(crate) struct ReadId {
 pub(crate) struct Engine<W> {
     /// Set by the caller before other calls.
     pub(crate) now: u64,
-    /// Whether the servers' disks allow growth.
-    pub(crate) has_space: bool,
+    /// What the servers' disks can still take.
+    pub(crate) free_bytes: u64,
     /// It starts no deliveries, and accepts no events once the others have ended.
     pub(crate) is_stopping: bool,
     pub(crate) outputs: VecDeque<Output<W>>,
@@ -115,7 +115,7 @@ impl<W> Engine<W> {
         let mut random = SmallRng::seed_from_u64(seed);
         let mut engine = Self {
             now,
-            has_space: true,
+            free_bytes: u64::MAX,
             is_stopping: false,
             outputs: VecDeque::new(),
             changed: BTreeSet::new(),

@@ -225,7 +225,7 @@ fn a_refused_event_is_not_stored_and_a_full_broker_still_takes_replies() {
         refusal(&mut world, Producer::User, 1000),
         Some(RefusalKind::Full)
     );
-    world.engine.has_space = false;
+    world.engine.free_bytes = 0;
     assert_eq!(
         refusal(&mut world, Producer::User, 1),
         Some(RefusalKind::Full)

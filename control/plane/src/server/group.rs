@@ -74,12 +74,12 @@ impl Group for StoreGroup {
 
     async fn overview(&self) -> Result<MemberList, GroupError> {
         let confirmed = self.confirm().await;
-        let statuses = self.0.member_statuses();
+        let (statuses, full) = (self.0.member_statuses(), self.1.full_servers());
         let mut members: Vec<Member> = self.0.members().into_iter().map(member).collect();
         for member in &mut members {
             if let Some(status) = statuses.iter().find(|status| status.id == member.id.0) {
                 member.reachable = Some(status.reachable);
-                member.status = member_status(status);
+                member.status = member_status(status, full.contains(&member.name));
             }
         }
         let voters = || members.iter().filter(|member| !member.learner);
@@ -186,11 +186,11 @@ fn member(member: raft_store::Member) -> Member {
     }
 }
 
-fn member_status(status: &raft_store::MemberStatus) -> MemberStatus {
+fn member_status(status: &raft_store::MemberStatus, is_data_full: bool) -> MemberStatus {
     let health = match status.space {
         _ if !status.reachable => "unreachable",
-        DiskSpace::Available => "healthy",
-        DiskSpace::Full | DiskSpace::Exhausted => "disk-full",
+        DiskSpace::Available if !is_data_full => "healthy",
+        _ => "disk-full",
     };
     let round_trip = status.round_trip.filter(|_| status.reachable);
     MemberStatus {

@@ -21,11 +21,11 @@ use euston_api::keyvalue::{
 };
 use euston_api::names;
 use euston_model::error::{ApiError, Result};
+use euston_shares::{Permit, Pool, Tenant};
 use http::{HeaderMap, StatusCode};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Status, StatusDetails};
 use prost::Message;
 use serde_json::json;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::endpoints::codec::{body, respond};
 use crate::endpoints::request::Query;
@@ -44,22 +44,26 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The slots for concurrent requests.
-pub struct Slots(Semaphore);
+pub struct Slots(Pool);
 
 impl Default for Slots {
     fn default() -> Self {
-        Slots(Semaphore::new(REQUESTS_MAX))
+        Slots(Pool::new(REQUESTS_MAX))
     }
 }
 
 impl Slots {
-    /// Waits for a slot.
+    /// Waits for a slot. A batch for several namespaces counts for the one that holds least.
     ///
     /// # Errors
     /// 429 if none becomes free in time.
-    pub async fn acquire(&self) -> Result<SemaphorePermit<'_>> {
-        let slot = tokio::time::timeout(WAIT_MAX, self.0.acquire()).await;
-        slot.ok().and_then(|slot| slot.ok()).ok_or_else(|| {
+    pub async fn acquire(&self, namespaces: &[&str]) -> Result<Permit> {
+        let tenants = namespaces.iter().map(|name| Tenant::namespace(*name));
+        let tenant = tenants
+            .min_by_key(|tenant| self.0.held(tenant))
+            .unwrap_or(Tenant::CLUSTER);
+        let slot = tokio::time::timeout(WAIT_MAX, self.0.acquire(&tenant, 1)).await;
+        slot.map_err(|_| {
             ApiError::too_many_requests(
                 "too many bucket requests are in flight, please try again later",
             )
@@ -99,7 +103,9 @@ pub async fn answer(
     (method, query): (&http::Method, &Query),
     body: Body,
 ) -> Result<Response> {
-    let _slot = slots.acquire().await?;
+    let _slot = slots
+        .acquire(&[namespace_of(key).unwrap_or_default()])
+        .await?;
     let work = async {
         let (namespace, bucket) = (namespace_of(key).unwrap_or_default(), name_of(key));
         let buckets = registry.storage().key_value();
@@ -362,4 +368,19 @@ pub async fn remove(
         }
     }
     done(name.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_namespace_leaves_slots_to_others() {
+        let (slots, mut held) = (Slots::default(), Vec::new());
+        while let Ok(slot) = slots.acquire(&["greedy"]).await {
+            held.push(slot);
+        }
+        assert!(held.len() > REQUESTS_MAX / 2);
+        assert!(slots.acquire(&["greedy", "quiet"]).await.is_ok());
+    }
 }
