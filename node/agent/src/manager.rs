@@ -193,9 +193,15 @@ impl Manager {
         };
         if let Some(before) = before
             && Some(&before) != uid.as_ref()
-            && let Some(handle) = self.workers.lock().get(&before)
         {
-            handle.input.send_modify(|input| input.gone = true);
+            if let Some(handle) = self.workers.lock().get(&before) {
+                handle.input.send_modify(|input| input.gone = true);
+            } else {
+                // It may have ended under an earlier agent.
+                let data_dir = &self.context.config.data_dir;
+                let dir = crate::layout::pod_dir(data_dir, &key.namespace, &key.name, &before);
+                self.tasks.spawn(worker::remove_files(dir));
+            }
         }
         let (Some(pod), Some(uid)) = (pod, uid) else {
             return;
@@ -380,6 +386,11 @@ impl Manager {
             )
         });
         published.filter(|(_, published)| !published.over).collect()
+    }
+
+    /// The disk space of the node's pods.
+    pub(crate) fn disks(&self) -> &Arc<crate::volumes::space::Disks> {
+        &self.context.volumes.sources.disks
     }
 
     /// Terminates a pod permanently, and waits for that. It stays in the API with its final status.

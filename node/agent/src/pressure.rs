@@ -3,17 +3,17 @@
 
 use crate::clock::Clock;
 use crate::config::{AgentConfig, Capacity};
-use crate::eviction::plan::{LastShortages, Usage, message, victim};
+use crate::eviction::plan::{LastShortages, Usage, keep_causes, message, victim};
 use crate::eviction::threshold::{Reading, Readings, Shortage, Signal};
 use crate::health::Health;
 use crate::images::Images;
 use crate::manager::Manager;
 use crate::pod::bound::BoundPod;
 use crate::pod::state::EndCause;
-use crate::volumes::tree;
+use crate::volumes::{self, tree};
 use euston_client::{EventRecorder, EventType, reference};
 use euston_sandbox::Runtime;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The grace period of an evicted pod. It is short, because the node cannot wait.
 const GRACE: Duration = Duration::from_secs(1);
-/// How long an eviction is awaited before the next pod is chosen.
+/// How long an eviction is awaited before the next check. Disk pressure evicts no further pod until its files are removed.
 const EVICTION_MAX: Duration = Duration::from_secs(10);
 
 /// What the monitor measures, reports to and reclaims from.
@@ -42,7 +42,7 @@ pub(crate) struct PressureMonitor {
 /// Watches until the agent shuts down.
 pub(crate) async fn run(monitor: PressureMonitor, manager: Manager) {
     let work = async {
-        let mut last = LastShortages::default();
+        let (mut last, mut evicted) = (LastShortages::default(), None);
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
             let shortages = monitor.config.eviction.shortages(&read(&monitor));
@@ -53,22 +53,31 @@ pub(crate) async fn run(monitor: PressureMonitor, manager: Manager) {
                 before != (memory, disk)
             });
             if let Some(shortage) = shortages.first() {
-                relieve(&monitor, &manager, shortage).await;
+                relieve(&monitor, &manager, shortage, &mut evicted).await;
             }
         }
     };
     monitor.shutdown.run_until_cancelled(work).await;
 }
 
-/// Removes unused images or, if there are none, evicts one pod and waits for it. Usage is measured
-/// again before the next eviction
+/// Removes unused images and large logs of ended pods or, if there are none, evicts one pod and waits for it. `evicted` is
+/// the UID of the last one. Usage is measured again before the next eviction
 /// (<https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/#reclaim-node-resources>).
-async fn relieve(monitor: &PressureMonitor, manager: &Manager, shortage: &Shortage) {
-    if shortage.signal != Signal::Memory && monitor.images.reclaim(manager.pods()).await {
+async fn relieve(
+    monitor: &PressureMonitor,
+    manager: &Manager,
+    shortage: &Shortage,
+    evicted: &mut Option<String>,
+) {
+    let running = manager.running();
+    if shortage.signal != Signal::Memory
+        && (running.iter().any(|(pod, _)| pod.metadata.uid == *evicted)
+            || monitor.images.reclaim(manager.pods()).await
+            || remove_ended_logs(&monitor.config.data_dir, manager).await)
+    {
         return;
     }
-    let pods: Vec<_> = manager
-        .running()
+    let pods: Vec<_> = running
         .into_iter()
         .map(|(pod, published)| {
             let memory = published.live.iter().map(|(name, live)| {
@@ -84,14 +93,21 @@ async fn relieve(monitor: &PressureMonitor, manager: &Manager, shortage: &Shorta
     let usages = tokio::task::spawn_blocking(move || {
         let usage = |(pod, memory): (Arc<BoundPod>, Vec<(String, u64)>)| {
             let usage = match signal {
-                Signal::Memory => memory_of(&pod, &memory),
+                Signal::Memory => memory_of(&pod, &data_dir, &memory),
                 Signal::Disk | Signal::Inodes => disk_of(&pod, &data_dir, signal),
             };
             (pod, usage)
         };
         pods.into_iter().map(usage).collect::<Vec<_>>()
     });
-    let Ok(usages) = usages.await else { return };
+    let Ok(mut usages) = usages.await else { return };
+    if signal != Signal::Memory {
+        keep_causes(
+            &mut usages,
+            |pod| pod.metadata.namespace.as_deref().unwrap_or_default(),
+            shortage,
+        );
+    }
     let Some((pod, usage)) = victim(&usages, signal.least()) else {
         return;
     };
@@ -105,9 +121,31 @@ async fn relieve(monitor: &PressureMonitor, manager: &Manager, shortage: &Shorta
         message.clone(),
     );
     let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+    *evicted = Some(uid.to_owned());
     let ended = manager.end(uid, EndCause::Evicted(message), GRACE);
     // The next check shows whether that was enough.
     let _ = tokio::time::timeout(EVICTION_MAX, ended).await;
+}
+
+/// Returns whether that freed anything.
+async fn remove_ended_logs(data_dir: &Path, manager: &Manager) -> bool {
+    let ended = manager
+        .pods()
+        .list()
+        .into_iter()
+        .filter(|pod| pod.has_ended());
+    let dirs: Vec<_> = ended.map(|pod| dir_of(&pod, data_dir)).collect();
+    let release =
+        |dir: &&PathBuf| volumes::release_pod(dir, volumes::KEPT_LOG_BYTES_MAX).unwrap_or(false);
+    let released = tokio::task::spawn_blocking(move || dirs.iter().filter(release).count());
+    released.await.is_ok_and(|count| count > 0)
+}
+
+fn dir_of(pod: &BoundPod, data_dir: &Path) -> PathBuf {
+    let meta = &pod.metadata;
+    let [namespace, name, uid] =
+        [&meta.namespace, &meta.name, &meta.uid].map(|text| text.as_deref().unwrap_or_default());
+    crate::layout::pod_dir(data_dir, namespace, name, uid)
 }
 
 fn priority(pod: &BoundPod) -> i32 {
@@ -127,22 +165,21 @@ fn requested(pod: &BoundPod, container: &str, resource: &str) -> u64 {
         .unwrap_or(0)
 }
 
-fn memory_of(pod: &BoundPod, used: &[(String, u64)]) -> Usage {
+/// The memory of containers, and the volumes in memory.
+fn memory_of(pod: &BoundPod, data_dir: &Path, used: &[(String, u64)]) -> Usage {
     let container =
         |(name, used): &(String, u64)| (name.clone(), *used, requested(pod, name, "memory"));
     Usage {
         priority: priority(pod),
         containers: used.iter().map(container).collect(),
-        besides: 0,
+        besides: volumes::memory_of_pod(&dir_of(pod, data_dir))
+            .map_or(0, |dir| size_of(&dir, Signal::Memory)),
     }
 }
 
 /// Logs of containers, and everything else in the pod's folder.
 fn disk_of(pod: &BoundPod, data_dir: &Path, signal: Signal) -> Usage {
-    let meta = &pod.metadata;
-    let text = |text: &Option<String>| text.clone().unwrap_or_default();
-    let (namespace, name, uid) = (text(&meta.namespace), text(&meta.name), text(&meta.uid));
-    let dir = crate::layout::pod_dir(data_dir, &namespace, &name, &uid);
+    let dir = dir_of(pod, data_dir);
     let size = |path: &Path| size_of(path, signal);
     let containers = pod.spec().containers.iter();
     let containers: Vec<_> = containers

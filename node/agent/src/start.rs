@@ -56,7 +56,7 @@ use tokio_util::context::TokioContext;
 use tokio_util::sync::CancellationToken;
 
 /// Concurrent connections to all node ports together. A low limit on open files allows fewer.
-const NODE_PORT_CONNECTIONS_MAX: usize = 16_384;
+const NODE_PORT_CONNECTIONS_MAX: usize = 32_768;
 /// Listener events that wait to be logged; more are dropped.
 const PORT_EVENTS_MAX: usize = 64;
 
@@ -391,7 +391,15 @@ fn worker_context(
         host_ip: node.host_ip.clone(),
         allocatable: (node.capacity.cpu_millis, node.capacity.memory_bytes),
     };
+    let memory_bytes = u64::try_from(node.capacity.memory_bytes).unwrap_or(0);
+    let disks = volumes::space::Disks::new(&config.data_dir, &config.eviction, memory_bytes);
+    // Pods can start before a server lists the volumes.
+    let recorded = volumes::local_path::Directories::new(&config.data_dir).records();
+    for volume in recorded.iter().flatten() {
+        volumes::local_path::apply_size(&disks, &config.data_dir, volume);
+    }
     let sources = VolumeSources {
+        disks,
         config: config.clone(),
         configs: configs.clone(),
         fields: fields.clone(),
@@ -487,6 +495,10 @@ fn spawn_storage(
     let (pods, shutdown) = (|| informers.pods.clone(), || node.shutdown.clone());
     tasks.spawn(volumes::local_path::keep(
         node.config.clone(),
+        (
+            workers.volumes.sources.disks.clone(),
+            workers.counters.volumes.clone(),
+        ),
         pods(),
         shutdown(),
     ));

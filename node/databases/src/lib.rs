@@ -24,7 +24,7 @@ mod value;
 mod wire;
 
 pub use error::{Error, ServerError};
-pub use limits::{Charge, Limits, Reservation, Unlimited};
+pub use limits::{Charge, FileWrite, Limits, Reservation, Unlimited};
 pub use network::{Allow, Network, Transport};
 pub use pools::Pools;
 pub use value::{Column, DataType, Range, Rows, Value};

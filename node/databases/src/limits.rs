@@ -1,6 +1,8 @@
 //! Accounting for the host memory and CPU time that database calls use.
 
 use crate::Error;
+use euston_shares::Tenant;
+use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +29,30 @@ pub trait Limits: Send + Sync {
 
     /// How long to wait before using more CPU time.
     fn pause(&self) -> Option<Duration>;
+
+    /// The holder of its share of the node's threads.
+    #[doc(hidden)]
+    fn tenant(&self) -> Tenant {
+        Tenant::CLUSTER
+    }
+
+    /// Reserves disk space for a write to one of its SQLite files; `None` if there is none. May block.
+    fn reserve_disk(&self, _write: &FileWrite<'_>) -> Option<Reservation> {
+        Some(Box::new(()))
+    }
+}
+
+/// A write that SQLite is about to make.
+#[non_exhaustive]
+pub struct FileWrite<'a> {
+    /// The database or one of its journals.
+    pub file: BorrowedFd<'a>,
+    /// Where it begins.
+    pub offset: u64,
+    /// Its length.
+    pub bytes: u64,
+    /// Finds out whether the file is the rollback journal, which a deletion needs too.
+    pub is_journal: &'a dyn Fn() -> bool,
 }
 
 /// For the node's own calls: only the maximum size of a result applies.

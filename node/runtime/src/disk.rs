@@ -1,6 +1,7 @@
 //! Runs blocking file operations for pods.
 
-use tokio::sync::Semaphore;
+use euston_shares::{Pool, Tenant};
+use std::sync::LazyLock;
 use tokio::task::JoinError;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -9,7 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 /// the disk would be no faster.
 const OPERATIONS_MAX: usize = 16;
 
-static PERMITS: Semaphore = Semaphore::const_new(OPERATIONS_MAX);
+static PERMITS: LazyLock<Pool> = LazyLock::new(|| Pool::new(OPERATIONS_MAX));
 
 /// Runs a short blocking operation. One that waits for something else must use `spawn_blocking`
 /// directly.
@@ -19,12 +20,28 @@ static PERMITS: Semaphore = Semaphore::const_new(OPERATIONS_MAX);
 pub async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
+    on_disk_for(&Tenant::CLUSTER, work).await
+}
+
+/// The same within a tenant's share, for an operation whose duration its guests or manifests decide.
+///
+/// # Errors
+/// If the operation panicked.
+#[doc(hidden)]
+pub async fn on_disk_for<T: Send + 'static>(
+    tenant: &Tenant,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
+    let tenant = tenant.clone();
     // A separate task holds the permit, because the caller may stop polling. A pod's worker does
     // not poll its other operations while it removes the pod's directory, which needs a permit too.
     // Enough such workers would deadlock.
     let task = tokio::spawn(async move {
-        // The semaphore is never closed.
-        let _permit = PERMITS.acquire().await;
+        let permit = PERMITS.acquire(&tenant, 1).await;
+        let work = move || {
+            let _permit = permit;
+            work()
+        };
         tokio::task::spawn_blocking(work).await
     });
     AbortOnDropHandle::new(task).await?
@@ -51,5 +68,19 @@ mod tests {
         .await;
         let other = tokio::time::timeout(Duration::from_secs(20), on_disk(|| 7)).await;
         assert_eq!(other.expect("it never had a turn").unwrap(), 7);
+    }
+
+    #[tokio::test]
+    async fn the_slow_operations_of_a_namespace_leave_threads_to_others() {
+        let (_release, released) = tokio::sync::watch::channel(());
+        for _ in 0..2 * OPERATIONS_MAX {
+            let mut released = released.clone();
+            let slow = move || futures::executor::block_on(released.changed());
+            tokio::spawn(async { on_disk_for(&Tenant::namespace("greedy"), slow).await });
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let quiet = Tenant::namespace("quiet");
+        let other = tokio::time::timeout(Duration::from_secs(20), on_disk_for(&quiet, || 7));
+        assert_eq!(other.await.unwrap().unwrap(), 7);
     }
 }

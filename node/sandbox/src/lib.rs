@@ -17,7 +17,7 @@
 //! granted by the spec and limited here.
 //!
 //! Guests run on dedicated threads ([`cpu::threads`]), so that a spinning guest does not block the
-//! node's tasks. Containers share them by weight ([`cpu`]), and no container
+//! node's tasks. Containers share them by weight ([`cpu`]), and no namespace
 //! can take all sandboxes ([`pool`]).
 
 mod admission;
@@ -48,6 +48,8 @@ mod window;
 
 pub use self::http::body::{Body, BoxError, empty, full};
 pub use self::http::buffered::Gateway;
+#[doc(hidden)]
+pub use self::http::gate::Probe;
 pub use compat::*;
 pub use component::Component;
 pub use container::{Container, Usage};
@@ -58,6 +60,8 @@ pub use host::blobstore::{BlobContent, BlobInfo, BlobName, BlobStorage, BlobUplo
 pub use host::keyvalue::{KeyValue, KeyValueError, Swapped, Versioned};
 pub use host::mount::{HostDir, LazyPopulator, Mount};
 pub use host::services::Extensions;
+#[doc(hidden)]
+pub use host::space;
 pub use host::{databases, llm, messaging, sockets};
 pub use image::check::{check, unsupported_imports};
 pub use image::compiler::{Compiler, compile_for_parent};

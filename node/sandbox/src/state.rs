@@ -3,6 +3,7 @@
 use crate::cpu::account::CpuAccount;
 use crate::cpu::slice;
 use crate::host::environment::{Program, at_terminal};
+use crate::host::file_writes::{Spaces, p1};
 use crate::host::mount::Files;
 use crate::host::open_files::{FileAccounts, OpenFiles};
 use crate::host::outbound::Hooks;
@@ -143,12 +144,6 @@ impl Template {
         }
     }
 
-    fn wasi(&self) -> Result<WasiCtx, StartError> {
-        let mut wasi = self.builder().build();
-        *wasi.filesystem() = self.files.get()?;
-        Ok(wasi)
-    }
-
     fn limits(&self) -> Limits {
         let MemoryAccounts { container, node } = self.accounts.memory.clone();
         Limits::new(container, node).at_most(self.instance_memory_bytes)
@@ -163,6 +158,8 @@ impl Template {
         engine: &Engine,
     ) -> Result<Store<Guest>, StartError> {
         self.fill_files().await;
+        let (mut wasi, (files, spaces)) = (self.builder().build(), self.files.get()?);
+        *wasi.filesystem() = files;
         let mut table = ResourceTable::new();
         table.set_max_capacity(HANDLES_MAX);
         let mut http = WasiHttpCtx::new();
@@ -174,7 +171,8 @@ impl Template {
                 services: Arc::clone(&self.services),
                 cpu: Arc::clone(&self.accounts.cpu),
                 tls: None,
-                wasi: self.wasi()?,
+                wasi,
+                spaces,
                 http,
                 hooks: Hooks::new(&self.services.network, self.services.request_timeout),
                 sockets: GuestSockets {
@@ -203,12 +201,14 @@ impl Template {
         builder.args(&self.program.args).envs(&self.program.env());
         let mut wasi = builder.build_p1();
         let view = wasi.ctx();
-        *view.ctx.filesystem() = self.files.get()?;
+        let (files, spaces) = self.files.get()?;
+        *view.ctx.filesystem() = files;
         view.table.set_max_capacity(HANDLES_MAX);
         Ok(store(
             engine,
             ModuleGuest {
                 wasi,
+                descriptors: p1::Descriptors::new(&spaces),
                 open_files: OpenFiles::new(self.accounts.files.clone()),
                 limits: self.limits(),
             },
@@ -249,6 +249,7 @@ pub(crate) struct Guest {
     /// Created by the first use of `wasi:tls`.
     pub(crate) tls: Option<wasmtime_wasi_tls::WasiTlsCtx>,
     wasi: WasiCtx,
+    pub(crate) spaces: Spaces,
     http: WasiHttpCtx,
     hooks: Hooks,
     sockets: GuestSockets,
@@ -320,7 +321,9 @@ impl WasiHttpView for Guest {
 
 /// A core module's sandbox.
 pub(crate) struct ModuleGuest {
-    wasi: WasiP1Ctx,
+    /// Each call of the guest goes through [`Self::wasi`] first.
+    pub(crate) wasi: WasiP1Ctx,
+    pub(crate) descriptors: p1::Descriptors,
     open_files: OpenFiles,
     limits: Limits,
 }
@@ -345,6 +348,7 @@ impl ModuleGuest {
     pub(crate) fn for_tests(limits: Limits) -> Self {
         Self {
             wasi: WasiCtx::builder().build_p1(),
+            descriptors: p1::Descriptors::default(),
             open_files: OpenFiles::new(FileAccounts::default()),
             limits,
         }

@@ -1,6 +1,8 @@
 //! The limits of calls that come from no pod of this node.
 
+use euston_data::Name;
 use euston_databases::{Limits, Reservation};
+use euston_shares::{Pool, Tenant};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,14 +10,15 @@ use std::time::Duration;
 /// The memory of one call or session.
 const SESSION_BYTES_MAX: u64 = 256 << 20;
 /// The memory of all of them.
-const NODE_BYTES_MAX: u64 = 512 << 20;
+pub(crate) const NODE_BYTES_MAX: usize = 512 << 20;
 
 /// Bytes in use.
-pub(crate) type Account = Arc<AtomicU64>;
+type Account = Arc<AtomicU64>;
 
 /// The limits of one call or session.
 pub(crate) struct Budget {
-    node: Account,
+    node: Pool,
+    tenant: Tenant,
     own: Account,
     cpu_micros: AtomicU64,
 }
@@ -37,9 +40,10 @@ impl Drop for Reserved {
 }
 
 impl Budget {
-    pub(crate) fn new(node: &Account) -> Arc<Self> {
+    pub(crate) fn new(node: &Pool, name: &Name) -> Arc<Self> {
         Arc::new(Self {
             node: node.clone(),
+            tenant: Tenant::application(name.namespace(), name.name()),
             own: Account::default(),
             cpu_micros: AtomicU64::new(0),
         })
@@ -57,9 +61,15 @@ impl Limits for Budget {
             let max = SESSION_BYTES_MAX >> 20;
             format!("the call needs more than {max} MiB on the database's owner")
         })?;
-        let node = Reserved::new(&self.node, bytes, NODE_BYTES_MAX)
-            .ok_or("the database's owner has no memory left for calls from other nodes")?;
+        let node = self
+            .node
+            .try_acquire(&self.tenant, bytes as usize)
+            .ok_or("the database's owner has no memory left for its calls from other nodes")?;
         Ok(Box::new((own, node)))
+    }
+
+    fn tenant(&self) -> Tenant {
+        self.tenant.clone()
     }
 
     fn charge_cpu(&self, used: Duration) {
@@ -69,5 +79,23 @@ impl Limits for Budget {
 
     fn pause(&self) -> Option<Duration> {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sessions_of_a_namespace_leave_memory_to_others() {
+        let node = Pool::new(NODE_BYTES_MAX);
+        let reserve = |namespace, number: u32| {
+            let name = Name::new(namespace, &format!("d{number}")).unwrap();
+            Budget::new(&node, &name).reserve(1 << 20).ok()
+        };
+        let held: Vec<_> = (0..1000)
+            .filter_map(|number| reserve("greedy", number))
+            .collect();
+        assert!(held.len() > 256 && reserve("quiet", 0).is_some());
     }
 }

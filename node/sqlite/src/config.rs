@@ -39,7 +39,8 @@ pub struct Config {
     pub address: String,
     /// For the copies of owned databases. It is emptied at the start.
     pub directory: PathBuf,
-    /// Databases that the node owns at a time. For a further one, the least recently used is released.
+    /// Databases of one namespace that the node owns at a time; all namespaces get a seventh more. For a further one, the
+    /// least recently used of the largest namespace is released.
     pub owned_max: usize,
     /// Before a further database is downloaded, copies that are not in use are released until all fit into this size.
     pub copies_bytes_max: u64,

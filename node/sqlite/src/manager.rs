@@ -68,7 +68,8 @@ impl Manager {
         name: Name,
         request: execute::Request,
     ) -> BoxFuture<'static, Result<execute::Response, Error>> {
-        let connection = self.connection(name, Budget::new(&self.server.memory));
+        let budget = Budget::new(&self.server.memory, &name);
+        let connection = self.connection(name, budget);
         Box::pin(async move {
             let result = connection.run(Work::Scripts(request.scripts)).await?;
             let row = |row: Vec<Value>| row.into_iter().map(to_json).collect();

@@ -12,13 +12,14 @@ use euston_data::log::{Acquire, Call, Owner, Release, TAKEOVER_WAIT};
 use euston_databases::Error;
 use euston_databases::sqlite::replica::{Cause, SessionPool};
 use euston_platform::clock;
+use euston_shares::{Permit, Pool, Tenant};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -64,7 +65,7 @@ pub(crate) struct Routes {
     entries: Mutex<HashMap<Name, Entry>>,
     pool: Arc<SessionPool>,
     /// A permit for each owned database.
-    room: Semaphore,
+    room: Pool,
     /// Numbers the directories of copies.
     copies: AtomicU64,
     tasks: TaskTracker,
@@ -74,7 +75,11 @@ pub(crate) struct Routes {
 impl Routes {
     pub(crate) fn new(config: Arc<Config>, metrics: Metrics) -> Self {
         Self {
-            room: Semaphore::new(config.owned_max),
+            room: Pool::new(
+                config
+                    .owned_max
+                    .saturating_add(config.owned_max.div_ceil(7)),
+            ),
             config,
             metrics,
             stopping: CancellationToken::new(),
@@ -230,7 +235,7 @@ impl Routes {
         let directory = self.config.directory.join(number.to_string());
         let start = async {
             self.evict_for(grant.ownership.size);
-            let room = self.make_room().await?;
+            let room = self.make_room(&Tenant::namespace(name.namespace())).await?;
             let started = Replicator::start(servers, grant, directory.clone(), self.pool.clone());
             Ok((room, started.await?))
         };
@@ -294,21 +299,20 @@ impl Routes {
         }
     }
 
-    async fn make_room(&self) -> Result<SemaphorePermit<'_>, Cause> {
-        if let Ok(permit) = self.room.try_acquire() {
+    async fn make_room(&self, tenant: &Tenant) -> Result<Permit, Cause> {
+        if let Some(permit) = self.room.try_acquire(tenant, 1) {
             return Ok(permit);
         }
         let evict = async {
             loop {
-                self.evict_one();
+                self.evict_one(tenant);
                 sleep(EVICTION_INTERVAL).await;
             }
         };
-        // The semaphore is never closed.
         tokio::select! {
-            Ok(permit) = self.room.acquire() => Ok(permit),
+            permit = self.room.acquire(tenant, 1) => Ok(permit),
             _ = timeout(self.config.retry_timeout, evict) => Err(Cause::Failed(format!(
-                "the node has {} other databases in use", self.config.owned_max
+                "the node has too many other databases in use, {} of them in this namespace", self.room.held(tenant).0
             ))),
         }
     }
@@ -324,8 +328,15 @@ impl Routes {
         owned
     }
 
-    fn evict_one(&self) {
-        if let Some(owned) = self.owned().iter().find(|owned| owned.replica.is_idle()) {
+    /// Releases an idle database of the namespace that has most, unless that has fewer than `tenant`.
+    fn evict_one(&self, tenant: &Tenant) {
+        let held = |owned: &Arc<Owned>| self.room.held(&owned.namespace);
+        let all = self
+            .owned()
+            .into_iter()
+            .filter(|owned| owned.replica.is_idle());
+        let candidates = all.filter(|owned| held(owned) >= self.room.held(tenant));
+        if let Some(owned) = candidates.min_by_key(|owned| std::cmp::Reverse(held(owned))) {
             owned.evict.notify_one();
         }
     }

@@ -1,6 +1,6 @@
 //! The owner's end of a link: runs the calls of another node.
 
-use crate::budget::{Account, Budget};
+use crate::budget::{Budget, NODE_BYTES_MAX};
 use crate::config::Wire;
 use crate::owner::{LocalSession, Origin};
 use crate::remote::frames::{self, Frame};
@@ -10,6 +10,7 @@ use crate::routes::Routes;
 use euston_data::Name;
 use euston_databases::sqlite::replica::Failure;
 use euston_databases::{Charge, Error, Limits};
+use euston_shares::{Permit, Pool};
 use parking_lot::Mutex;
 use prost::Message;
 use std::collections::HashMap;
@@ -17,20 +18,21 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Calls in progress and open sessions of all other nodes. Each can have a thread. Further calls wait.
-const SESSIONS_MAX: usize = 512;
+/// Calls in progress and open sessions of all other nodes, of which one database gets 512. Each can have a thread. Further
+/// calls wait.
+const SESSIONS_MAX: usize = 683;
 const SESSION_WAIT: Duration = Duration::from_secs(30);
 
 /// Serves the links from all other nodes.
 pub(crate) struct Server {
     routes: Arc<Routes>,
-    pub(crate) memory: Account,
-    sessions: Arc<Semaphore>,
+    pub(crate) memory: Pool,
+    sessions: Pool,
     links: AtomicU64,
 }
 
@@ -51,7 +53,7 @@ enum Open {
 struct Session {
     local: LocalSession,
     budget: Arc<Budget>,
-    permit: OwnedSemaphorePermit,
+    permit: Permit,
 }
 
 /// Interrupts a link's calls and closes its sessions.
@@ -68,8 +70,8 @@ impl Server {
     pub(crate) fn new(routes: Arc<Routes>) -> Self {
         Self {
             routes,
-            memory: Account::default(),
-            sessions: Arc::new(Semaphore::new(SESSIONS_MAX)),
+            memory: Pool::new(NODE_BYTES_MAX),
+            sessions: Pool::new(SESSIONS_MAX),
             links: AtomicU64::new(0),
         }
     }
@@ -149,17 +151,18 @@ impl Link {
                 )
             }
             None => {
-                let owned = match Name::new(&call.namespace, &call.name) {
-                    Ok(name) => self.server.routes.find_owned(&name).await,
-                    Err(_) => None,
-                };
+                let name = Name::new(&call.namespace, &call.name)
+                    .map_err(|_| Box::new(Reply::misdirected()))?;
+                let owned = self.server.routes.find_owned(&name).await;
                 let owned = owned.filter(|owned| owned.accepts(&call.caller_token));
                 let owned = owned.ok_or_else(|| Box::new(Reply::misdirected()))?;
-                let permit = timeout(SESSION_WAIT, self.server.sessions.clone().acquire_owned());
-                let Ok(Ok(permit)) = permit.await else {
+                let budget = Budget::new(&self.server.memory, &name);
+                let tenant = budget.tenant();
+                let permit = timeout(SESSION_WAIT, self.server.sessions.acquire(&tenant, 1));
+                let Ok(permit) = permit.await else {
                     return Err(failed(Failure::Failed(Error::TooManyConnections)));
                 };
-                (owned, None, Budget::new(&self.server.memory), permit)
+                (owned, None, budget, permit)
             }
         };
         let (work, state) = call.into_parts();

@@ -37,6 +37,9 @@ pub struct Writers<'a> {
     pub pause: &'a dyn Fn() -> Box<dyn Any>,
 }
 
+/// Reserves a number of bytes in [`Writers::scratch`]. The result is dropped once they are written.
+pub type Reserve<'a> = &'a dyn Fn(u64) -> io::Result<Box<dyn Send + Sync>>;
+
 /// A copy of one file of a database.
 pub(crate) struct Copied {
     pub(crate) name: OsString,
@@ -92,12 +95,17 @@ pub(crate) fn is_lock(dir: &Dir, name: &OsStr) -> bool {
 }
 
 /// Copies a database and its journals. The writers are paused only if it changes during the first attempt.
-pub(crate) fn snapshot(dir: &Dir, name: &OsStr, writers: &Writers<'_>) -> io::Result<Vec<Copied>> {
+pub(crate) fn snapshot(
+    dir: &Dir,
+    name: &OsStr,
+    writers: &Writers<'_>,
+    reserve: Reserve<'_>,
+) -> io::Result<Vec<Copied>> {
     let mut names = vec![name.to_owned()];
     if stem_of_journal(name).is_none() {
         names.extend(JOURNALS.map(|suffix| with_suffix(name, suffix)));
     }
-    if let Some(copies) = attempt(dir, &names, writers.scratch, None)? {
+    if let Some(copies) = attempt(dir, &names, writers.scratch, reserve, None)? {
         return Ok(copies);
     }
     let deadline = Instant::now() + PAUSE_MAX;
@@ -105,7 +113,7 @@ pub(crate) fn snapshot(dir: &Dir, name: &OsStr, writers: &Writers<'_>) -> io::Re
     loop {
         // Repeated for containers that have started since.
         _paused = (writers.pause)();
-        if let Some(copies) = attempt(dir, &names, writers.scratch, Some(deadline))? {
+        if let Some(copies) = attempt(dir, &names, writers.scratch, reserve, Some(deadline))? {
             return Ok(copies);
         }
         check_deadline(Some(deadline))?;
@@ -126,6 +134,7 @@ fn attempt(
     dir: &Dir,
     names: &[OsString],
     scratch: &Path,
+    reserve: Reserve<'_>,
     deadline: Option<Instant>,
 ) -> io::Result<Option<Vec<Copied>>> {
     let observe =
@@ -146,6 +155,7 @@ fn attempt(
         let Some(file) = if_present(dir.open(name))? else {
             return Ok(None);
         };
+        let _reserved = reserve(original.len())?;
         let (file, mut content) = (file.into_std(), tempfile::tempfile_in(scratch)?);
         loop {
             check_deadline(deadline)?;

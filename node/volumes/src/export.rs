@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use cap_std::fs::{Dir, File, Metadata, MetadataExt};
 use tar::{EntryType, Header};
 
-use crate::database::{self, Writers};
+use crate::database::{self, Reserve, Writers};
 use crate::{DEPTH_MAX, Error, Summary, if_present};
 
 const BLOCK: u64 = 512;
@@ -36,11 +36,25 @@ pub fn export(
     writers: Option<Writers<'_>>,
     out: &mut dyn Write,
 ) -> Result<Summary, Error> {
+    export_within(dir, writers, &|_| Ok(Box::new(())), out)
+}
+
+/// As [`export`], and reserves the space for copies of databases.
+///
+/// # Errors
+/// As there, and those of `reserve`.
+pub fn export_within(
+    dir: &Path,
+    writers: Option<Writers<'_>>,
+    reserve: Reserve<'_>,
+    out: &mut dyn Write,
+) -> Result<Summary, Error> {
     let top = Path::new(".");
     let root = Dir::open_ambient_dir(dir, cap_std::ambient_authority()).map_err(Error::io(top))?;
     let mut exporter = Exporter {
         out,
         writers,
+        reserve,
         summary: Summary::default(),
         allocated: 0,
         links: HashMap::new(),
@@ -56,6 +70,7 @@ pub fn export(
 struct Exporter<'a, 'w> {
     out: &'a mut dyn Write,
     writers: Option<Writers<'w>>,
+    reserve: Reserve<'a>,
     summary: Summary,
     /// The disk usage of the files so far.
     allocated: u64,
@@ -113,7 +128,7 @@ impl Exporter<'_, '_> {
         }
         self.account(found)?;
         if let Some(writers) = self.writers.as_ref().filter(|_| is_database) {
-            for mut copy in database::snapshot(dir, name, writers)? {
+            for mut copy in database::snapshot(dir, name, writers, self.reserve)? {
                 let (path, size) = (path.with_file_name(&copy.name), copy.original.len());
                 if copy.name != name {
                     self.account(&copy.original)?;

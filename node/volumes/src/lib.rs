@@ -14,8 +14,8 @@ mod tests;
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub use database::Writers;
-pub use export::export;
+pub use database::{Reserve, Writers};
+pub use export::{export, export_within};
 pub use extract::{check, extract};
 
 /// Nested directories. Each level holds a descriptor and a stack frame.

@@ -190,7 +190,11 @@ impl StagedVolumes {
         let name = volume.metadata.name.as_deref().unwrap_or_default();
         let file = tokio::fs::File::open(self.dir.join(name)).await?;
         let archive = ReaderStream::with_capacity(file, CHUNK_BYTES).boxed();
-        let upload = self.transfers.nodes.upload(target, archive).await?;
+        let upload = self
+            .transfers
+            .nodes
+            .upload((volume, false), target, archive)
+            .await?;
         let installed = async {
             let lock = Lock::acquire(&self.objects.client, volume).await?;
             lock.during(self.transfers.install(&lock, volume, &upload, false))

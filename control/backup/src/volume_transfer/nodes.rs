@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
-use euston_api::local_path::Directory;
+use euston_api::local_path::{Directory, is_size_enforced};
 use euston_client::Api;
 use euston_tls::{ClientBody, HttpsClient};
 use euston_volumes::{RESULT_OK, RESULT_TRAILER, Status, Summary};
@@ -14,7 +14,7 @@ use futures::{StreamExt, TryStreamExt};
 use http::{Method, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{Node, PersistentVolume};
 use kube::Client;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
@@ -81,9 +81,11 @@ impl Nodes {
         Ok(chunks.map_err(failed).boxed())
     }
 
-    /// Extracts a tar archive on the node. The volume does not change before [`Self::commit`].
+    /// Extracts a tar archive on the node. The volume does not change before [`Self::commit`]. Only `is_import` is held
+    /// to an enforced size, so that a volume can always be moved and restored.
     pub(crate) async fn upload(
         &self,
+        (volume, is_import): (&PersistentVolume, bool),
         directory: Directory,
         archive: Chunks,
     ) -> anyhow::Result<Upload> {
@@ -92,7 +94,8 @@ impl Nodes {
         let (report, mut cause) = tokio::sync::mpsc::channel(1);
         let archive = archive.inspect_err(move |error| drop(report.try_send(error.to_string())));
         let body = boxed(StreamBody::new(archive.map_ok(Frame::data).boxed()));
-        let sent = self.send(Method::PUT, &directory, &path, body, UPLOAD_TIMEOUT);
+        let target = path.clone() + &upload_query(volume, is_import).unwrap_or_default();
+        let sent = self.send(Method::PUT, &directory, &target, body, UPLOAD_TIMEOUT);
         let response = sent.await.and_then(|sent| accepted(&directory, sent));
         let response = response.map_err(|error| cause.try_recv().map_or(error, |why| anyhow!(why)));
         Ok(Upload {
@@ -178,6 +181,23 @@ impl Nodes {
             .unwrap_or_else(|_| Err(anyhow!("no response within {limit:?}")))
             .with_context(|| format!("cannot reach the node {name}"))
     }
+}
+
+/// Tells the node whose disk space an upload uses.
+fn upload_query(volume: &PersistentVolume, is_import: bool) -> Option<String> {
+    let spec = volume.spec.as_ref()?;
+    let namespace = spec.claim_ref.as_ref()?.namespace.as_deref();
+    let namespace = namespace.filter(|name| euston_api::names::dns1123_label(name).is_empty())?;
+    let size = spec
+        .capacity
+        .as_ref()
+        .and_then(|all| euston_api::quantity::parse_value(all.get("storage")?));
+    Some(
+        match size.filter(|_| is_import && is_size_enforced(volume)) {
+            Some(bytes) => format!("?namespace={namespace}&bytes_max={bytes}"),
+            None => format!("?namespace={namespace}"),
+        },
+    )
 }
 
 /// The body of a successful response, or the status and text of another.

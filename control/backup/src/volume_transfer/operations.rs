@@ -169,7 +169,7 @@ impl Transfers {
             pods::check_restartable(client, claim).await?;
         }
         let target = self.free_directory(&source, &node).await?;
-        let upload = self.nodes.upload(target, archive).await?;
+        let upload = self.nodes.upload((&volume, true), target, archive).await?;
         let installed = async {
             let lock = Lock::acquire(client, &volume).await?;
             lock.during(async {
@@ -244,7 +244,7 @@ impl Transfers {
         let moved = lock.during(async {
             pods::stop(client, claim).await?;
             let archive = self.export(&volume, true).await?;
-            let upload = self.nodes.upload(target, archive).await?;
+            let upload = self.nodes.upload((&volume, false), target, archive).await?;
             self.nodes.commit(&upload, false).await?;
             lock.update(&|volume| point_to(volume, &upload.directory))
                 .await?;

@@ -9,19 +9,20 @@ use euston_apiserver::ApiError;
 use euston_apiserver::routes::{Access, Caller, Flow, Right, Route, Routes};
 use euston_machine::describe;
 use euston_management::{api_failure, failure, stream_reply};
+use euston_shares::{Pool, Tenant};
 use futures::{StreamExt, TryStreamExt};
 use http::header::CONTENT_TYPE;
 use http::{Method, StatusCode};
 use serde::Deserialize;
-use tokio::sync::Semaphore;
+use std::sync::LazyLock;
 
 use super::{Outcome, Transfers};
 
 const CLAIMS: &str = "persistentvolumeclaims";
-/// Imports and moves at a time on one server. Further ones are refused.
+/// Imports and moves at a time on one server. Those beyond a namespace's share are refused.
 const OPERATIONS_MAX: usize = 16;
 
-static OPERATIONS: Semaphore = Semaphore::const_new(OPERATIONS_MAX);
+static OPERATIONS: LazyLock<Pool> = LazyLock::new(|| Pool::new(OPERATIONS_MAX));
 
 /// The body of the response to an import or a move.
 pub type Reply = euston_management::Reply<Outcome>;
@@ -166,7 +167,7 @@ fn detach(
     caller: Caller,
     operation: futures::future::BoxFuture<'static, anyhow::Result<Outcome>>,
 ) -> Response {
-    let Ok(permit) = OPERATIONS.try_acquire() else {
+    let Some(permit) = OPERATIONS.try_acquire(&Tenant::namespace(caller.namespace()), 1) else {
         let why = "this server has too many volume transfers in progress";
         return failure(StatusCode::TOO_MANY_REQUESTS, why);
     };

@@ -254,17 +254,21 @@ impl Volumes {
             local_path_node(&volume).is_some_and(|node| informers.nodes.get("", node).is_some());
         let plan = reclaim::plan(&volume, claim.as_deref(), node_known, Timestamp::now());
         let api: Api<PersistentVolume> = Api::all(self.shared.client.clone());
-        put(&api, &volume, &plan.volume).await?;
-        self.tell(&reference(&*volume), plan.notes);
+        // A full store rejects the new phase, until the volume is being deleted.
+        let updated = put(&api, &volume, &plan.volume).await;
         if plan.delete {
             let preconditions = Preconditions {
                 uid: volume.metadata.uid.clone(),
-                resource_version: None,
+                // The update also checks that the reclaim policy is still the same.
+                resource_version: (volume.metadata.resource_version.clone())
+                    .filter(|_| updated.is_err()),
             };
             let params = DeleteParams::default().preconditions(preconditions);
             unless_gone(api.delete(&key.name, &params).await)
                 .attempting(|| format!("delete PersistentVolume {key}, whose claim is gone"))?;
         }
+        updated?;
+        self.tell(&reference(&*volume), plan.notes);
         if let Some(claim) = claim
             && claim.spec.as_ref().is_none_or(|s| s.volume_name.is_none())
         {

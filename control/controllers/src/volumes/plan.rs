@@ -314,7 +314,7 @@ impl Plan {
         }
     }
 
-    /// Expands the claim. A directory has no size limit, so only its recorded capacity changes.
+    /// Expands the claim. Only the recorded capacity changes; a node that enforces it follows the volume.
     fn grow(&mut self, volume: &PersistentVolume) {
         let wanted = claim_size(&self.claim);
         let status = self.claim.status.get_or_insert_default();

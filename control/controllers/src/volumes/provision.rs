@@ -1,7 +1,7 @@
 //! Volumes that are directories of a node. Here they are made in the API only: the node makes the directory when it first
 //! mounts it, and removes it before it lets the volume go.
 
-use euston_api::local_path::{self, Directory};
+use euston_api::local_path::{self, Directory, ENFORCE_SIZE};
 use euston_api::volumes::{
     FINALIZER_LOCAL_PATH, FINALIZER_VOLUME, LOCAL_PATH, PROVISIONED_BY, claim_class,
 };
@@ -43,16 +43,13 @@ pub(super) fn volume(
     if spec.data_source.is_some() || spec.data_source_ref.is_some() {
         return Err("data sources are not supported".to_owned());
     }
-    if let Some(name) = class
-        .parameters
-        .iter()
-        .flatten()
-        .map(|(name, _)| name)
-        .next()
-    {
-        return Err(format!(
-            "the StorageClass {class_name:?} has the parameter {name:?}, but {LOCAL_PATH} takes none"
-        ));
+    let mut enforces_size = false;
+    for (name, value) in class.parameters.iter().flatten() {
+        enforces_size = value.parse().ok().filter(|_| name == ENFORCE_SIZE).ok_or_else(|| {
+            format!(
+                "the StorageClass {class_name:?} has the parameter {name:?}: {value:?}, but {LOCAL_PATH} takes only {ENFORCE_SIZE}: \"true\" or \"false\""
+            )
+        })?;
     }
     if class.mount_options.iter().flatten().next().is_some() {
         return Err(format!(
@@ -97,5 +94,8 @@ pub(super) fn volume(
     };
     let (node, handle) = (node.to_owned(), name);
     Directory { node, handle }.apply(&mut volume);
+    if enforces_size {
+        local_path::enforce_size(&mut volume);
+    }
     Ok(volume)
 }

@@ -22,6 +22,8 @@ pub const TRANSFER: &str = "local-path.euston.dev/transfer";
 /// Annotation on a claim: `"false"` excludes its data from backups.
 pub const BACKUP: &str = "euston.dev/backup";
 
+/// Parameter of a StorageClass, and attribute of its volumes: with `"true"`, writes beyond a volume's capacity fail.
+pub const ENFORCE_SIZE: &str = "enforceSize";
 /// The `claimRef.uid` of a retained copy. It matches no claim, so the copy stays `Released`.
 const NO_CLAIM: &str = "unknown";
 const NAME_BYTES_MAX: usize = 253;
@@ -64,6 +66,21 @@ pub fn set_created(volume: &mut PersistentVolume) {
 fn annotate(volume: &mut PersistentVolume, key: &str, value: String) {
     let annotations = volume.metadata.annotations.get_or_insert_default();
     annotations.insert(key.to_owned(), value);
+}
+
+/// Whether writes beyond the volume's capacity fail.
+pub fn is_size_enforced(volume: &PersistentVolume) -> bool {
+    let csi = volume.spec.as_ref().and_then(|spec| spec.csi.as_ref());
+    let value = csi.and_then(|csi| csi.volume_attributes.as_ref()?.get(ENFORCE_SIZE));
+    value.is_some_and(|value| value == "true")
+}
+
+/// Sets [`ENFORCE_SIZE`] on a volume that has its [`Directory`].
+pub fn enforce_size(volume: &mut PersistentVolume) {
+    if let Some(csi) = volume.spec.as_mut().and_then(|spec| spec.csi.as_mut()) {
+        let attributes = csi.volume_attributes.get_or_insert_default();
+        attributes.insert(ENFORCE_SIZE.to_owned(), "true".to_owned());
+    }
 }
 
 /// Whether backups leave out the claim's data.
@@ -154,6 +171,9 @@ pub fn retained_copy(volume: &PersistentVolume) -> Option<PersistentVolume> {
         status: None,
     };
     directory.apply(&mut copy);
+    if is_size_enforced(volume) {
+        enforce_size(&mut copy);
+    }
     set_created(&mut copy);
     Some(copy)
 }

@@ -57,6 +57,26 @@ pub fn allocate(file: &mut File, offset: u64, bytes: u64) -> io::Result<()> {
     write_zeros(file, offset, bytes)
 }
 
+/// Writes at the end of a file that was not opened for appending, and returns the number of bytes written.
+///
+/// On Linux that is atomic. On macOS it is atomic only among the callers of this function in this process.
+///
+/// # Errors
+/// The system's.
+pub fn append(file: &File, bytes: &[u8]) -> io::Result<usize> {
+    static APPENDING: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::io::{Errno, ReadWriteFlags, pwritev2};
+        match pwritev2(file, &[io::IoSlice::new(bytes)], 0, ReadWriteFlags::APPEND) {
+            Err(Errno::NOSYS | Errno::OPNOTSUPP) => {}
+            result => return Ok(result?),
+        }
+    }
+    let _exclusive = APPENDING.lock();
+    Ok(rustix::io::pwrite(file, bytes, file.metadata()?.len())?)
+}
+
 fn write_zeros(file: &mut File, offset: u64, bytes: u64) -> io::Result<()> {
     file.seek(SeekFrom::Start(offset))?;
     io::copy(&mut io::repeat(0).take(bytes), file).map(drop)

@@ -4,6 +4,7 @@ use super::threshold::{Shortage, Signal, amount_of};
 use crate::health::Health;
 use k8s_openapi::api::core::v1::Pod;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long pressure is reported after a shortage, so that the condition does not flap: the
@@ -48,6 +49,38 @@ pub(crate) fn victim<K>(pods: &[(K, Usage)], least: u64) -> Option<&(K, Usage)> 
             let beyond = i128::from(used) - i128::from(requested);
             (used <= requested, usage.priority, Reverse(beyond))
         })
+}
+
+/// Keeps the pods that can have caused a shortage of disk space or inodes: the larger ones of the namespace that exceeds its
+/// requests most. A namespace whose pods hold little, or under a tenth of what is missing, is not the cause.
+pub(crate) fn keep_causes<K>(
+    pods: &mut Vec<(K, Usage)>,
+    namespace: impl Fn(&K) -> &str,
+    shortage: &Shortage,
+) {
+    let least = shortage.signal.least();
+    pods.retain(|(_, usage)| usage.priority < CRITICAL && usage.used() >= least);
+    let weight = |usage: &Usage| (usage.used().saturating_sub(usage.requested()), usage.used());
+    let mut totals = BTreeMap::<&str, (u64, u64)>::new();
+    for (pod, usage) in pods.iter() {
+        let (total, (excess, used)) = (totals.entry(namespace(pod)).or_default(), weight(usage));
+        *total = (total.0.saturating_add(excess), total.1.saturating_add(used));
+    }
+    let missing = shortage.threshold.saturating_sub(shortage.available);
+    let relevant = (missing / 10).max((16 * least).min(shortage.threshold / 4));
+    let causes = totals
+        .into_iter()
+        .filter(|(_, (_, used))| *used >= relevant);
+    let cause = causes
+        .max_by_key(|(_, total)| *total)
+        .map(|(name, _)| name.to_owned());
+    pods.retain(|(pod, _)| Some(namespace(pod)) == cause.as_deref());
+    let largest = pods
+        .iter()
+        .map(|(_, usage)| usage.used())
+        .max()
+        .unwrap_or(0);
+    pods.retain(|(_, usage)| usage.used() >= largest / 4);
 }
 
 /// The message of an eviction, in the kubelet's words.
@@ -225,5 +258,40 @@ mod tests {
         assert_eq!(seen.note(&[short(Signal::Inodes)], at(200)), (true, true));
         assert_eq!(seen.note(&[], at(301)), (false, true));
         assert_eq!(seen.note(&[], at(500)), (false, false));
+    }
+
+    #[test]
+    fn disk_pressure_evicts_its_cause_or_no_pod() {
+        let evicted = |missing_mib: u64, pods: &[(&'static str, i32, u64)]| {
+            let usage = |&(name, priority, mib): &(&'static str, i32, u64)| {
+                (
+                    name,
+                    Usage {
+                        priority,
+                        besides: mib << 20,
+                        ..Usage::default()
+                    },
+                )
+            };
+            let mut pods: Vec<_> = pods.iter().map(usage).collect();
+            let threshold = 10 << 30;
+            let shortage = Shortage {
+                signal: Signal::Disk,
+                threshold,
+                available: threshold - (missing_mib << 20),
+            };
+            keep_causes(&mut pods, |name| &name[..1], &shortage);
+            victim(&pods, 1).map(|(name, _)| *name)
+        };
+        assert_eq!(evicted(1, &[("a1", 0, 2)]), None);
+        assert_eq!(evicted(5_000, &[("a1", 0, 100)]), None);
+        assert_eq!(
+            evicted(1, &[("a1", 0, 50), ("b1", 9, 900), ("b2", 0, 2)]),
+            Some("b1")
+        );
+        assert_eq!(
+            evicted(1, &[("a1", 0, 50), ("b1", 1, 40), ("b2", 0, 30)]),
+            Some("b2")
+        );
     }
 }

@@ -78,6 +78,15 @@ enum Limit {
     Percent(f64),
 }
 
+impl Limit {
+    fn amount(self, capacity: u64) -> u64 {
+        match self {
+            Self::Amount(amount) => amount,
+            Self::Percent(percent) => (capacity as f64 * percent / 100.0) as u64,
+        }
+    }
+}
+
 /// The minimum free amount of each resource, written as in the kubelet's flag:
 /// `memory.available<100Mi,nodefs.available<10%`.
 #[derive(Debug, Clone, PartialEq)]
@@ -152,14 +161,20 @@ pub(crate) struct Shortage {
 }
 
 impl EvictionThresholds {
+    /// The threshold of a resource with this capacity; 0 if it has none.
+    pub(crate) fn of(&self, signal: Signal, capacity: u64) -> u64 {
+        let limits = self.0.iter().filter(|(own, _)| *own == signal);
+        limits
+            .map(|(_, limit)| limit.amount(capacity))
+            .max()
+            .unwrap_or(0)
+    }
+
     /// What is below its threshold, memory first: it runs out within moments.
     pub(crate) fn shortages(&self, readings: &Readings) -> Vec<Shortage> {
         let short = |(signal, limit): &(Signal, Limit)| {
             let reading = readings.of(*signal);
-            let threshold = match limit {
-                Limit::Amount(amount) => *amount,
-                Limit::Percent(percent) => (reading.capacity as f64 * percent / 100.0) as u64,
-            };
+            let threshold = limit.amount(reading.capacity);
             (reading.available < threshold).then_some(Shortage {
                 signal: *signal,
                 threshold,

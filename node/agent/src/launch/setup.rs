@@ -15,6 +15,7 @@ use crate::volumes::{self, Content, layer};
 use euston_client::reference;
 use euston_runtime::Limits;
 use euston_runtime::disk::on_disk;
+use euston_sandbox::space::Space;
 use euston_sandbox::{HostDir, LazyPopulator, Mount, SharedEnv};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{ConfigMapProjection, Container, Pod, PodSpec, VolumeMount};
@@ -31,6 +32,8 @@ pub(super) struct ContainerSetup {
     pub(super) env: Env,
     pub(super) work_dir: Option<String>,
     pub(super) mounted: volumes::ContainerMounts,
+    /// Of the pod's directory.
+    pub(super) space: Arc<dyn Space>,
     /// `Some` if it has a standard input; `true` if the first client closes it.
     pub(super) stdin: Option<bool>,
     pub(super) tty: bool,
@@ -67,6 +70,7 @@ impl ContainerSetup {
                 hosts: hosts::of_pod(pod, ip),
                 image: image.files(),
                 work_dir: self.work_dir.clone(),
+                space: Some(self.space.clone()),
             };
             root = layer::root(dir, attempt, &self.container, &mut self.mounted, base);
         }
@@ -204,18 +208,23 @@ pub(super) async fn container(
     if let Some(dir) = &work_dir {
         env.begin_in(dir);
     }
+    let disks = &launcher.volumes.sources.disks;
+    let space_of = |dir: &Path, file| disks.of_volume(namespace(pod), dir, file);
     let mut mounted = {
         let mut expanded = volumes::expanded(&container, &env)?;
         if !image.opens_files() {
             let mounts = expanded.to_mut().volume_mounts.iter_mut();
             mounts.for_each(|list| list.retain(|mount| !is_with_token(spec, &mount.name)));
         }
-        volumes::mounts(dir, spec, &expanded)?
+        volumes::mounts(dir, spec, &expanded, &space_of)?
     };
-    mounted.mounts.extend(mounts_of_target(spec, name, dir)?);
+    mounted
+        .mounts
+        .extend(mounts_of_target(spec, name, dir, &space_of)?);
     let mut setup = ContainerSetup {
         args: env::arguments(&container, &env),
         mounted,
+        space: disks.of_pods(namespace(pod)),
         stdin: (container.stdin == Some(true)).then_some(container.stdin_once == Some(true)),
         tty: container.tty == Some(true),
         limits: Limits::of(pod)?,
@@ -297,7 +306,12 @@ fn find(spec: &PodSpec, name: &str) -> Option<Container> {
 const TARGET_ROOT: &str = "/proc/1/root";
 
 /// The volumes of the container that an ephemeral one targets.
-fn mounts_of_target(spec: &PodSpec, name: &str, dir: &Path) -> Result<Vec<Mount>, String> {
+fn mounts_of_target(
+    spec: &PodSpec,
+    name: &str,
+    dir: &Path,
+    space_of: volumes::SpaceOf<'_>,
+) -> Result<Vec<Mount>, String> {
     let target = spec
         .ephemeral_containers
         .iter()
@@ -312,7 +326,7 @@ fn mounts_of_target(spec: &PodSpec, name: &str, dir: &Path) -> Result<Vec<Mount>
         // much.
         mounts.retain(|mount| mount.sub_path_expr.is_none());
     }
-    let mounted = volumes::mounts(dir, spec, &target)?;
+    let mounted = volumes::mounts(dir, spec, &target, space_of)?;
     let mut mounts = mounted.mounts;
     mounts.extend(mounted.files);
     for mount in &mut mounts {
@@ -358,7 +372,7 @@ mod tests {
         }))
         .unwrap();
         let paths = |name: &str| -> Vec<String> {
-            let mounts = mounts_of_target(&spec, name, Path::new("/pod")).unwrap();
+            let mounts = mounts_of_target(&spec, name, Path::new("/pod"), &|_, _| None).unwrap();
             mounts.into_iter().map(|mount| mount.guest).collect()
         };
         assert_eq!(paths("debug"), ["/proc/1/root/var/cache"]);

@@ -49,7 +49,7 @@ impl GrantedStandby {
         let (ip, image) = (self.address.ip, &*self.image);
         let (pod, desire) = (&self.pod.whole(), self.pod.desire());
         let desired = desire.containers.first().ok_or("it has no container")?;
-        let volumes = StandbyDir::new(&launcher.config.data_dir.join("pods"));
+        let volumes = StandbyDir::new(&launcher.config.data_dir.join("pods"), &self.set.0);
         let (dir, sources) = (volumes.path(), &launcher.volumes.sources);
         Box::pin(populate::write(sources, pod, dir, ip, Part::Others)).await?;
         if image.opens_files() {
@@ -144,7 +144,7 @@ impl Launcher {
         // Blocking is acceptable: this creates a few links, once in a pod's life.
         let pods = self.config.data_dir.join("pods");
         let listener = application
-            .copy_as_standby(output, |mounts| volumes::again(&pods, mounts))
+            .copy_as_standby(output, |mounts| volumes::again(&pods, &set.0, mounts))
             .inspect_err(|error| tracing::debug!(?set, %error, "cannot keep a warm standby"))
             .ok()?;
         let address =

@@ -153,12 +153,17 @@ impl Launcher {
         remove_earlier_attempts(&own_dir, attempt, predecessor).await;
         let mounts = setup.take_mounts(pod, ip, &image, &own_dir, attempt).await;
         let mut mounts = mounts.map_err(config_error)?;
+        let given = mounts.len();
         let termination_message = image.application.is_command().then(|| {
             let mounts = image.opens_files().then_some(&mut mounts);
             TerminationMessage::prepare(&setup.container, mounts, &own_dir, attempt)
         });
         let termination_message = termination_message.transpose().map_err(config_error)?;
+        for added in &mut mounts[given..] {
+            added.host.set_space(Some(setup.space.clone()));
+        }
         let log = self.open_log(pod, &desired.name, own_dir, attempt);
+        log.limit_to(setup.space.clone());
         let (stdin, input, taps) = open_stdin(setup.stdin, setup.tty);
         let (mounts, tty): (Arc<[_]>, _) = (mounts.into(), setup.tty);
         let permit = self.heartbeat.permit(start.uid);

@@ -6,6 +6,7 @@
 
 use super::format::{self, PIECE_BYTES_MAX, Stream};
 use super::{FILE_BYTES_MAX, OLDER_PARTS, part};
+use euston_sandbox::space::{Growth, Space, no_space};
 use euston_telemetry::Source;
 use k8s_openapi::jiff::Timestamp;
 use parking_lot::Mutex;
@@ -92,6 +93,7 @@ struct Inner {
     disk_failed: bool,
     /// The container, if its lines are also exported over OTLP.
     exported_as: Option<Source>,
+    space: Option<Arc<dyn Space>>,
 }
 
 impl Inner {
@@ -132,6 +134,11 @@ impl LogWriter {
     /// Also exports the following lines over OTLP.
     pub(crate) fn export_as(&self, source: Source) {
         self.log.inner.lock().exported_as = Some(source);
+    }
+
+    /// Drops output for which `space` has no room.
+    pub(crate) fn limit_to(&self, space: Arc<dyn Space>) {
+        self.log.inner.lock().space = Some(space);
     }
 
     /// Takes bytes as they were printed. Never blocks on the disk.
@@ -236,15 +243,23 @@ impl Log {
     }
 
     fn flush(&self) {
-        let (bytes, make_dir) = {
+        let (bytes, make_dir, space) = {
             let mut inner = self.inner.lock();
             inner.queued = false;
             inner.writing = true;
             let make_dir = !inner.made_dir;
             inner.made_dir = true;
-            (std::mem::take(&mut inner.pending), make_dir)
+            (
+                std::mem::take(&mut inner.pending),
+                make_dir,
+                inner.space.clone(),
+            )
         };
-        let outcome = write_out(&self.dir, self.restart, &bytes, make_dir);
+        let growth = Growth::new(bytes.len() as u64, make_dir.into()).overhead();
+        let outcome = match space.map(|space| space.try_reserve(growth)) {
+            Some(None) => Err(no_space()),
+            _reserved => write_out(&self.dir, self.restart, &bytes, make_dir),
+        };
         let mut inner = self.inner.lock();
         inner.writing = false;
         let was_failing = std::mem::replace(&mut inner.failing, outcome.is_err());

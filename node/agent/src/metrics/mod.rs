@@ -2,7 +2,7 @@
 //!
 //! - [`resource`] formats `/metrics/resource`, [`summary`] `/stats/summary` (for `kubectl top`), and [`own`] `/metrics`.
 //! - [`traffic`] formats `/stats/traffic` and the workload metrics of `/metrics`. [`history`] keeps `/stats/history`.
-//! - [`machine`] samples the machine, and [`text`] writes the Prometheus text format.
+//! - [`volumes`] has the usage of claims, [`machine`] samples the machine, and [`text`] writes the Prometheus text format.
 //!
 //! Sandboxes keep their own counters. A sample every few seconds makes current usage an average over the last seconds,
 //! not over the pod's lifetime.
@@ -14,6 +14,7 @@ pub(crate) mod resource;
 pub(crate) mod summary;
 pub(crate) mod text;
 pub(crate) mod traffic;
+pub(crate) mod volumes;
 
 pub(crate) use own::Counters;
 

@@ -14,6 +14,7 @@ const START_BUCKETS: [f64; 14] = [
 /// What an agent counts itself.
 pub(crate) struct Counters {
     pod_starts: Histogram,
+    pub(crate) volumes: std::sync::Arc<super::volumes::VolumeStats>,
 }
 
 impl Counters {
@@ -25,7 +26,10 @@ impl Counters {
             "Duration in seconds from kubelet seeing a pod for the first time to the pod starting to run",
         );
         let pod_starts = Histogram::with_opts(opts.buckets(START_BUCKETS.to_vec()))?;
-        Ok(Self { pod_starts })
+        Ok(Self {
+            pod_starts,
+            volumes: Default::default(),
+        })
     }
 
     /// Records the time from first seeing a pod until all its containers run.
@@ -126,6 +130,7 @@ pub(crate) fn text(node: &NodeMetrics, pods: &[PodMetrics]) -> prometheus::Resul
         0,
         code.map(|(from, count)| Sample::new(&[("from", from)], count as f64)),
     )?;
+    node.counters.volumes.write(&mut text)?;
     text.families(&node.databases.metrics())?;
     super::traffic::write(&mut text, &node.net.traffic_totals())?;
     let exports = euston_telemetry::counts();

@@ -8,18 +8,19 @@ use axum::response::{IntoResponse, Response};
 use euston_data::Name;
 use euston_data::execute::MESSAGE_BYTES_MAX;
 use euston_data_node::Error;
+use euston_shares::{Pool, Tenant};
 use euston_tls::PeerIdentity;
 use std::fmt::Display;
+use std::sync::LazyLock;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// Requests at a time, each of up to [`MESSAGE_BYTES_MAX`]. Further ones wait.
-const REQUESTS_MAX: usize = 8;
+const REQUESTS_MAX: usize = 12;
 /// For a request's turn and its body together.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
+static REQUESTS: LazyLock<Pool> = LazyLock::new(|| Pool::new(REQUESTS_MAX));
 
 type Failure = (StatusCode, String);
 
@@ -40,10 +41,10 @@ pub(super) async fn execute(
 
 async fn run(api: &Api, namespace: &str, name: &str, body: Body) -> Result<Vec<u8>, Failure> {
     let name = Name::new(namespace, name).map_err(invalid)?;
-    // The semaphore is never closed.
+    let tenant = Tenant::application(namespace, name.name());
     let start = async {
         (
-            REQUESTS.acquire().await,
+            REQUESTS.acquire(&tenant, 1).await,
             to_bytes(body, MESSAGE_BYTES_MAX).await,
         )
     };

@@ -13,6 +13,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
 use axum::{Json, Router};
 use bytes::Bytes;
+use euston_sandbox::space::{Growth, Metered};
+use euston_shares::{Permit, Pool, Tenant};
 use euston_tls::PeerIdentity;
 use euston_volumes::{RESULT_OK, RESULT_TRAILER, Status, Summary, Writers};
 use futures::StreamExt;
@@ -23,13 +25,14 @@ use std::any::Any;
 use std::convert::Infallible;
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
-/// Exports and uploads at a time. Each has a thread and up to about 50 MiB. Further ones are refused.
+/// Exports and uploads at a time. Each has a thread and up to about 50 MiB. Those beyond a namespace's share are refused.
 const TRANSFERS_MAX: usize = 16;
 const CHUNK_BYTES: usize = 256 << 10;
 /// Chunks that wait for a slow reader; then the export waits.
@@ -37,7 +40,7 @@ const CHUNKS_AHEAD: usize = 4;
 /// For the other side to send or accept the next chunk. It may be uploading to S3.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
-static TRANSFERS: Semaphore = Semaphore::const_new(TRANSFERS_MAX);
+static TRANSFERS: LazyLock<Pool> = LazyLock::new(|| Pool::new(TRANSFERS_MAX));
 
 type Failure = (StatusCode, String);
 
@@ -67,6 +70,11 @@ struct Options {
     /// For a commit: discard the volume's files.
     #[serde(default)]
     replace: bool,
+    /// For an upload: the namespace of the claim.
+    #[serde(default)]
+    namespace: String,
+    /// For an upload: the size of the claim, if that is enforced.
+    bytes_max: Option<u64>,
 }
 
 /// The volume that an authorized request addresses.
@@ -114,10 +122,10 @@ fn failure(error: &io::Error) -> Failure {
     }
 }
 
-fn permit() -> Result<SemaphorePermit<'static>, Failure> {
+fn permit(tenant: &Tenant) -> Result<Permit, Failure> {
     let why = "it has too many volume transfers in progress";
-    let refused = |_| (StatusCode::TOO_MANY_REQUESTS, why.to_owned());
-    TRANSFERS.try_acquire().map_err(refused)
+    let refused = || (StatusCode::TOO_MANY_REQUESTS, why.to_owned());
+    TRANSFERS.try_acquire(tenant, 1).ok_or_else(refused)
 }
 
 impl Volume {
@@ -162,7 +170,10 @@ impl Volume {
         };
         let mut out = BufWriter::with_capacity(CHUNK_BYTES, out);
         let writers = (!exclusive).then_some(writers);
-        euston_volumes::export(&self.path, writers, &mut out).map_err(io::Error::other)
+        let space = self.api.manager.disks().of_node(&scratch);
+        let reserve = |bytes| space.blocking_reserve(Growth::new(bytes, 1).overhead());
+        euston_volumes::export_within(&self.path, writers, &reserve, &mut out)
+            .map_err(io::Error::other)
     }
 }
 
@@ -185,7 +196,8 @@ async fn remove(volume: Volume) -> Result<(), Failure> {
 
 /// The response ends with a trailer that has the result.
 async fn export(volume: Volume, Query(options): Query<Options>) -> Result<Body, Failure> {
-    let permit = permit()?;
+    let tenant = volume.api.manager.disks().tenant_of(&volume.path);
+    let permit = permit(&tenant.unwrap_or(Tenant::CLUSTER))?;
     let checked = volume.blocking(move |volume| match options.exclusive {
         true => volume.check_unused().map(|()| volume),
         false => Ok(volume),
@@ -238,8 +250,12 @@ impl Write for ChunkWriter<'_> {
 }
 
 /// Extracts an archive beside the volume, which does not change before [`commit`].
-async fn upload(volume: Volume, body: Body) -> Result<Json<Summary>, Failure> {
-    let permit = permit()?;
+async fn upload(
+    volume: Volume,
+    Query(options): Query<Options>,
+    body: Body,
+) -> Result<Json<Summary>, Failure> {
+    let permit = permit(&Tenant::namespace(&*options.namespace))?;
     let chunks = futures::stream::unfold(body.into_data_stream(), |mut body| async move {
         let chunk = match timeout(STALL_TIMEOUT, body.next()).await {
             Ok(chunk) => chunk?.map_err(io::Error::other),
@@ -247,11 +263,17 @@ async fn upload(volume: Volume, body: Body) -> Result<Json<Summary>, Failure> {
         };
         Some((chunk, body))
     });
-    let mut input = SyncIoBridge::new(StreamReader::new(Box::pin(chunks.fuse())));
+    let input = SyncIoBridge::new(StreamReader::new(Box::pin(chunks.fuse())));
     let extract = move |volume: Volume| {
         let _permit = permit;
         let dir = volume.directories.begin_upload(&volume.upload)?;
-        euston_volumes::extract(&mut input, &dir).or_else(|error| {
+        let space =
+            volume
+                .api
+                .manager
+                .disks()
+                .of_upload(&options.namespace, &dir, options.bytes_max);
+        euston_volumes::extract(&mut Metered::archive(input, space), &dir).or_else(|error| {
             volume.directories.abort_upload(&volume.upload)?;
             Err(io::Error::other(error))
         })
@@ -267,7 +289,10 @@ async fn commit(volume: Volume, Query(options): Query<Options>) -> Result<(), Fa
         }
         (volume.directories).commit(&volume.upload, &volume.handle, options.replace)
     };
-    volume.blocking(commit).await
+    let (disks, path) = (volume.api.manager.disks().clone(), volume.path.clone());
+    volume.blocking(commit).await?;
+    disks.measure_claim(&path).await;
+    Ok(())
 }
 
 async fn abort(volume: Volume) -> Result<(), Failure> {

@@ -2,6 +2,7 @@
 //! kubelet's.
 
 use super::local_path::{self, Directories};
+use super::space::Disks;
 use crate::clock::Clock;
 use crate::config::AgentConfig;
 use crate::layout::volume_dir;
@@ -28,6 +29,7 @@ pub(crate) type Claimed = HashMap<String, PathBuf>;
 /// A message for the pod's event.
 pub(crate) async fn find(
     config: &AgentConfig,
+    disks: &Disks,
     clock: Clock,
     pod: &Pod,
     spec: &PodSpec,
@@ -40,7 +42,7 @@ pub(crate) async fn find(
         let linked = linked.map(|target| Directories::new(&config.data_dir).relocate(target));
         let path = match linked.filter(|path| path.exists()) {
             Some(path) => path,
-            None => look_up(config, clock, pod, &claim).await.map_err(|why| {
+            None => look_up(config, disks, clock, pod, &claim).await.map_err(|why| {
                 let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
                 format!(
                     "the volume {:?} cannot be set up: error processing PVC {namespace}/{}: {why}",
@@ -55,6 +57,7 @@ pub(crate) async fn find(
 
 async fn look_up(
     config: &AgentConfig,
+    disks: &Disks,
     clock: Clock,
     pod: &Pod,
     wanted: &PodClaim,
@@ -93,6 +96,7 @@ async fn look_up(
             wanted.ephemeral,
         )
         .await?;
+        local_path::apply_size(disks, &config.data_dir, &volume);
     }
     Ok(path)
 }

@@ -31,9 +31,12 @@ impl ImageFiles {
         root.is_ok_and(|root| root.symlink_metadata(path.trim_start_matches('/')).is_ok())
     }
 
-    /// Fills the empty directory `root`, which no guest can access yet.
-    pub(super) fn populate(&self, root: &Path, read_only: bool) -> io::Result<()> {
-        let bytes = tree::size(self.0.path())?.bytes;
+    pub(super) fn size(&self) -> io::Result<tree::Size> {
+        tree::size(self.0.path())
+    }
+
+    /// Fills the empty directory `root`, which no guest can access yet. `bytes` is from [`Self::size`].
+    pub(super) fn populate(&self, root: &Path, bytes: u64, read_only: bool) -> io::Result<()> {
         fs::write(root.with_file_name(BASELINE), bytes.to_string())?;
         // Hard links within the image stay hard links.
         let mut copies: HashMap<u64, PathBuf> = HashMap::new();

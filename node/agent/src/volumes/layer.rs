@@ -5,22 +5,30 @@
 
 use super::ContainerMounts;
 use super::image_files::{self, ImageFiles};
+use super::space::reserve_copy;
 use crate::env::hosts::{self, Hosts};
 use cap_std::ambient_authority;
 use cap_std::fs::Dir;
-use euston_runtime::disk::on_disk;
+use euston_runtime::disk::on_disk_for;
+use euston_sandbox::space::Space;
 use euston_sandbox::{HostDir, Mount};
+use euston_shares::Tenant;
 use k8s_openapi::api::core::v1::Container;
 use parking_lot::Mutex;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Directories that programs take for granted.
 const USUAL: &[&str] = &["etc", "tmp"];
 
 fn place(container_dir: &Path, attempt: i32) -> PathBuf {
     container_dir.join(format!("{attempt}.root"))
+}
+
+fn tenant(layer: &Path) -> Tenant {
+    super::space::tenant(layer.ancestors().nth(2).unwrap_or(layer))
 }
 
 /// What a root contains apart from volumes.
@@ -31,6 +39,8 @@ pub(crate) struct Base {
     pub(crate) image: Option<ImageFiles>,
     /// Created if it is missing, as container runtimes do.
     pub(crate) work_dir: Option<String>,
+    /// Limits the copy of the image, and what guests write.
+    pub(crate) space: Option<Arc<dyn Space>>,
 }
 
 /// The initial contents of a root.
@@ -63,10 +73,14 @@ fn fill(fresh: &Path, contents: &Contents) -> io::Result<()> {
         hosts,
         image,
         work_dir,
+        space,
     } = &contents.base;
     fs::create_dir_all(fresh)?;
     if let Some(image) = image {
-        image.populate(fresh, contents.read_only)?;
+        let size = image.size()?;
+        let bytes = if contents.read_only { 0 } else { size.bytes };
+        let _reserved = reserve_copy(space.as_deref(), bytes, size.files)?;
+        image.populate(fresh, size.bytes, contents.read_only)?;
     }
     let root = Dir::open_ambient_dir(fresh, ambient_authority())?;
     for dir in USUAL
@@ -97,6 +111,7 @@ fn fill(fresh: &Path, contents: &Contents) -> io::Result<()> {
             let name = file?.file_name();
             let to = inner.join(&name);
             if files.read_only && !contents.read_only {
+                let _reserved = reserve_copy(space.as_deref(), from.metadata(&name)?.len(), 1)?;
                 from.copy(&name, &root, vacate(&root, &to)?)?;
             } else {
                 from.hard_link(&name, &root, vacate(&root, &to)?)?;
@@ -165,10 +180,13 @@ pub(crate) fn root(
             .extract_if(.., |files| files.read_only || !read_only)
             .collect(),
     };
+    let space = contents.base.space.clone();
+    let mut host = HostDir::made(place(container_dir, attempt), move |layer| {
+        make(layer, &contents)
+    });
+    host.set_space(space);
     Some(Mount {
-        host: HostDir::made(place(container_dir, attempt), move |layer| {
-            make(layer, &contents)
-        }),
+        host,
         guest: "/".to_owned(),
         read_only,
     })
@@ -180,7 +198,7 @@ pub(crate) fn root(
 /// A message for the pod's status.
 pub(crate) async fn make_now(root: &Mount) -> Result<(), String> {
     let dir = root.host.clone();
-    let made = on_disk(move || dir.ready().map(drop))
+    let made = on_disk_for(&tenant(dir.path()), move || dir.ready().map(drop))
         .await
         .map_err(|e| e.to_string())?;
     made.map_err(|error| format!("cannot create the container's root directory: {error}"))
@@ -193,7 +211,8 @@ pub(crate) async fn remove(container_dir: &Path, attempt: i32) {
     if fs::symlink_metadata(&layer).is_err() {
         return;
     }
-    let removal = on_disk(move || (image_files::remove(&layer), layer));
+    let tenant = tenant(&layer);
+    let removal = on_disk_for(&tenant, move || (image_files::remove(&layer), layer));
     if let Ok((Err(error), layer)) = removal.await {
         // It is removed with the pod.
         tracing::warn!(dir = %layer.display(), %error, "cannot remove the files of a terminated container");
@@ -227,6 +246,7 @@ mod tests {
             let base = Base {
                 hosts: hosts.clone(),
                 image: None,
+                space: None,
                 work_dir: Some("/srv/app/".into()),
             };
             let root = root(dir.path(), 3, &container, &mut seen, base);

@@ -5,7 +5,7 @@
 use super::{image_files, tree};
 use crate::layout::volume_dir;
 use euston_api::quantity::{Format, Quantity};
-use euston_runtime::disk::on_disk;
+use euston_runtime::disk::on_disk_for;
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -150,9 +150,12 @@ impl Limits {
 
     /// Waits until the pod exceeds a limit, and returns the eviction message.
     pub(crate) async fn passed(&self, pod_dir: &Path) -> String {
+        let tenant = super::space::tenant(pod_dir);
         loop {
             let (pod_dir, limits) = (pod_dir.to_owned(), self.0.clone());
-            let look = on_disk(move || limits.iter().find_map(|limit| over(&pod_dir, limit)));
+            let look = on_disk_for(&tenant, move || {
+                limits.iter().find_map(|limit| over(&pod_dir, limit))
+            });
             match look.await {
                 Ok(Some(message)) => return message,
                 Ok(None) => {}

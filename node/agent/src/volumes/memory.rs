@@ -12,13 +12,14 @@ use std::path::{Path, PathBuf};
 
 /// The directory for the memory volumes of the pods in `pods`. It differs between agents on one
 /// machine, and is stable across restarts.
-fn root(pods: &Path) -> io::Result<PathBuf> {
+pub(super) fn root(pods: &Path) -> io::Result<PathBuf> {
     let meta = fs::metadata(pods)?;
     let name = format!("euston-{:x}-{:x}", meta.dev(), meta.ino());
     Ok(shared_memory().ok_or(io::ErrorKind::NotFound)?.join(name))
 }
 
-fn of_pod(pod_dir: &Path) -> io::Result<PathBuf> {
+/// The directory of a pod's memory volumes.
+pub(crate) fn of_pod(pod_dir: &Path) -> io::Result<PathBuf> {
     let pods = pod_dir.parent().unwrap_or(pod_dir);
     Ok(root(pods)?.join(pod_dir.file_name().unwrap_or_default()))
 }

@@ -10,6 +10,7 @@
 //!   volumes.
 //! - [`mounts`] is a container's view of the volumes, and [`layer`] its root directory.
 //!   [`standby`] keeps both for a warm standby.
+//! - [`space`] refuses writes that would fill a disk or exceed a claim.
 //! - [`limits`] evicts pods that store too much, and [`orphans`] removes the directories of deleted
 //!   pods.
 
@@ -23,6 +24,7 @@ mod memory;
 mod mounts;
 pub(crate) mod orphans;
 pub(crate) mod populate;
+pub(crate) mod space;
 mod standby;
 pub(crate) mod tokens;
 pub(crate) mod tree;
@@ -42,10 +44,12 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Component, Path, PathBuf};
 
-pub(crate) use memory::sweep as sweep_memory;
-pub(crate) use mounts::{ContainerMounts, expanded, mounts};
+pub(crate) use memory::{of_pod as memory_of_pod, sweep as sweep_memory};
+pub(crate) use mounts::{ContainerMounts, SpaceOf, expanded, mounts};
 pub(crate) use standby::{StandbyDir, again};
 
+/// The largest log file that an evicted pod keeps, or any ended pod under disk pressure.
+pub(crate) const KEPT_LOG_BYTES_MAX: u64 = 1 << 20;
 /// The default file mode.
 const MODE_DEFAULT: i32 = 0o644;
 
@@ -341,6 +345,29 @@ pub(crate) fn linked(pods: &Path) -> io::Result<HashSet<PathBuf>> {
         }
     }
     Ok(linked)
+}
+
+/// Removes what a pod that has ended has on this node, apart from its claims and its logs. Log files of more than
+/// `log_bytes_max` are removed too; returns whether there were any.
+pub(crate) fn release_pod(pod_dir: &Path, log_bytes_max: u64) -> io::Result<bool> {
+    memory::remove(pod_dir)?;
+    tree::remove(&pod_dir.join(VOLUMES))?;
+    let mut had_large_logs = false;
+    for container in fs::read_dir(pod_dir)? {
+        for entry in fs::read_dir(container?.path())? {
+            let path = entry?.path();
+            match path.symlink_metadata() {
+                Ok(found) if found.is_dir() => tree::remove(&path)?,
+                Ok(found) if found.len() > log_bytes_max => {
+                    had_large_logs |= fs::remove_file(path).is_ok()
+                }
+                _ => {}
+            }
+        }
+    }
+    // Succeeds only if it has no logs.
+    let _ = fs::remove_dir(pod_dir);
+    Ok(had_large_logs)
 }
 
 /// Removes all that a pod has on this node but the data of its claims.

@@ -8,10 +8,12 @@
 //! the container has its own root, such files are placed there (`super::layer`), beside other
 //! files.
 
+use super::space::reserve_copy;
 use crate::env::{self, Env};
 use crate::layout::volume_dir;
 use cap_std::ambient_authority;
-use cap_std::fs::Dir;
+use cap_std::fs::{Dir, MetadataExt};
+use euston_sandbox::space::Space;
 use euston_sandbox::{HostDir, Mount};
 use k8s_openapi::api::core::v1 as core;
 use std::borrow::Cow;
@@ -19,6 +21,7 @@ use std::cell::RefCell;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Private directories of containers, in the pod's directory; no container can have this name.
@@ -109,6 +112,9 @@ struct Single {
     is_generated: bool,
 }
 
+/// Finds the space of a directory; see [`super::space::Disks::of_volume`].
+pub(crate) type SpaceOf<'a> = &'a dyn Fn(&Path, Option<u64>) -> Option<Arc<dyn Space>>;
+
 /// Resolves a container's mounts.
 ///
 /// # Errors
@@ -117,6 +123,7 @@ pub(crate) fn mounts(
     pod_dir: &Path,
     spec: &core::PodSpec,
     container: &core::Container,
+    space_of: SpaceOf<'_>,
 ) -> Result<ContainerMounts, String> {
     let mut seen = ContainerMounts::default();
     let mut singles = Vec::new();
@@ -125,12 +132,26 @@ pub(crate) fn mounts(
         let volume = volumes
             .find(|volume| volume.name == mount.name)
             .ok_or_else(|| format!("no volume of the pod is named {:?}", mount.name))?;
+        let space = |file| space_of(&volume_dir(pod_dir, &volume.name), file);
         match mount_one(pod_dir, volume, mount)? {
-            Mounted::Dir(mount) => seen.mounts.push(mount),
-            Mounted::File(file) => singles.push(file),
+            Mounted::Dir(mut mount) => {
+                if !mount.read_only {
+                    mount.host.set_space(space(None));
+                }
+                seen.mounts.push(mount);
+            }
+            Mounted::File(file) => {
+                if !file.read_only {
+                    space(file.from.metadata(&file.path).ok().map(|found| found.ino()));
+                }
+                singles.push(file);
+            }
         }
     }
-    add_files(pod_dir, singles, &mut seen)?;
+    add_files(pod_dir, singles, space_of, &mut seen)?;
+    for files in &mut seen.files {
+        files.host.set_space(space_of(pod_dir, None));
+    }
     Ok(seen)
 }
 
@@ -262,6 +283,7 @@ fn copy_dir(from: &Dir, to: &Dir) -> io::Result<()> {
 fn add_files(
     pod_dir: &Path,
     singles: Vec<Single>,
+    space_of: SpaceOf<'_>,
     seen: &mut ContainerMounts,
 ) -> Result<(), String> {
     let mut places: Vec<(String, Vec<Single>)> = Vec::new();
@@ -289,7 +311,14 @@ fn add_files(
         let to = Dir::open_ambient_dir(&private.0, ambient_authority()).map_err(fail_all)?;
         let read_only = files.iter().all(|file| file.read_only);
         for file in &files {
-            let copy = || file.from.copy(&file.path, &to, &file.name).map(drop);
+            let copy = || {
+                let _reserved = reserve_copy(
+                    space_of(pod_dir, None).as_deref(),
+                    file.from.metadata(&file.path)?.len(),
+                    1,
+                )?;
+                file.from.copy(&file.path, &to, &file.name).map(drop)
+            };
             // A read-only file in a writable directory must be a copy.
             let shown = if file.read_only && !read_only {
                 copy()
@@ -365,6 +394,7 @@ mod tests {
                 &self.dir(),
                 &serde_json::from_value(spec).unwrap(),
                 &serde_json::from_value(container).unwrap(),
+                &|_, _| None,
             )
             .map(|seen| [seen.mounts, seen.files].concat())
         }

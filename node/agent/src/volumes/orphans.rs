@@ -1,4 +1,4 @@
-//! Removes the directories of pods that were deleted while the agent was not running.
+//! Removes the directories of pods that were deleted while the agent was not running, and the volumes of those that have ended.
 
 use crate::pod::bound::BoundPod;
 use crate::volumes;
@@ -34,12 +34,16 @@ pub(crate) async fn remove(
         .iter()
         .filter_map(|pod| pod.metadata.uid.clone())
         .collect();
+    let ended = pods.iter().filter(|pod| pod.has_ended());
+    let ended: AHashSet<String> = ended.filter_map(|pod| pod.metadata.uid.clone()).collect();
     in_thread(move || {
         for dir in dirs {
             let name = dir.file_name().and_then(|name| name.to_str());
             let uid = name.and_then(|name| name.rsplit('_').next());
             if uid.is_some_and(|uid| !known.contains(uid)) && dir.exists() {
                 volumes::remove_pod(&dir)?;
+            } else if uid.is_some_and(|uid| ended.contains(uid)) && dir.exists() {
+                volumes::release_pod(&dir, u64::MAX)?;
             }
         }
         Ok(())

@@ -12,15 +12,15 @@ use std::sync::Arc;
 
 /// The prefix of standby directories. They are beside those of pods, so a starting agent removes
 /// them as orphans.
-const PREFIX: &str = "standin~";
+pub(super) const PREFIX: &str = "standin~";
 
 /// The directory of a warm standby. It is removed when this is dropped.
 pub(crate) struct StandbyDir(PathBuf);
 
 impl StandbyDir {
     /// Chooses a name beside the directories of pods. It is random, because an earlier agent's may still exist.
-    pub(crate) fn new(pods: &Path) -> Self {
-        Self(pods.join(format!("{PREFIX}{}", rand::random::<u64>())))
+    pub(crate) fn new(pods: &Path, namespace: &str) -> Self {
+        Self(pods.join(format!("{PREFIX}{namespace}_{}", rand::random::<u64>())))
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -48,11 +48,11 @@ impl Drop for StandbyDir {
 ///
 /// # Errors
 /// An I/O error.
-pub(crate) fn again(pods: &Path, mounts: &[Mount]) -> io::Result<Arc<[Mount]>> {
+pub(crate) fn again(pods: &Path, namespace: &str, mounts: &[Mount]) -> io::Result<Arc<[Mount]>> {
     if mounts.is_empty() {
         return Ok(Arc::default());
     }
-    let dir = Arc::new(StandbyDir::new(pods));
+    let dir = Arc::new(StandbyDir::new(pods, namespace));
     let once_more = |(index, mount): (usize, &Mount)| -> io::Result<Mount> {
         let path = dir.0.join(index.to_string());
         let host = match mount.host.made_again(&path) {
@@ -111,7 +111,7 @@ mod tests {
             guest: guest.to_owned(),
             read_only,
         });
-        let again = again(pods.path(), &mounts).unwrap();
+        let again = again(pods.path(), "shop", &mounts).unwrap();
         tree::remove(&pod).unwrap();
         let [root, secrets] = &again[..] else {
             panic!("{again:?}")

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use euston_client::Api;
 use euston_runtime::disk::on_disk;
+use euston_shares::{Pool, Tenant};
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{Pod, PodSpec, ServiceAccount, Volume};
 use kube::api::PostParams;
@@ -14,8 +15,8 @@ use serde::Deserialize;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 
 /// The default lifetime in seconds.
 const SECONDS_DEFAULT: i64 = 3_600;
@@ -33,7 +34,7 @@ pub(crate) const RETRY: Duration = Duration::from_secs(30);
 /// until the node counted as lost.
 const ASKED_AT_ONCE: usize = 32;
 
-static TURNS: Semaphore = Semaphore::const_new(ASKED_AT_ONCE);
+static TURNS: LazyLock<Pool> = LazyLock::new(|| Pool::new(ASKED_AT_ONCE));
 
 /// A token that a volume wants.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -168,8 +169,7 @@ async fn request(
         }),
         ..TokenRequest::default()
     };
-    // The semaphore is never closed.
-    let _turn = TURNS.acquire().await;
+    let _turn = TURNS.acquire(&Tenant::namespace(namespace), 1).await;
     let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), namespace);
     let made = accounts
         .create_subresource::<_, TokenRequest>("token", account, &PostParams::default(), &ask)

@@ -20,6 +20,47 @@ pub(crate) struct Size {
     pub(crate) files: u64,
 }
 
+impl Size {
+    /// What remains after `other`, if anything.
+    pub(crate) fn without(self, other: Self) -> Self {
+        self.combine(other, u64::saturating_sub)
+    }
+
+    pub(crate) fn fits(self, into: Self) -> bool {
+        self.bytes <= into.bytes && self.files <= into.files
+    }
+
+    pub(crate) fn combine(self, other: Self, with: fn(u64, u64) -> u64) -> Self {
+        Self {
+            bytes: with(self.bytes, other.bytes),
+            files: with(self.files, other.files),
+        }
+    }
+}
+
+/// The operators wrap around, for running totals.
+impl std::ops::Add for Size {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        self.combine(other, u64::wrapping_add)
+    }
+}
+
+impl std::ops::AddAssign for Size {
+    fn add_assign(&mut self, other: Self) {
+        *self = *self + other;
+    }
+}
+
+impl std::ops::Sub for Size {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        self.combine(other, u64::wrapping_sub)
+    }
+}
+
 /// Measures the contents of a directory.
 ///
 /// # Errors

@@ -3,12 +3,14 @@
 use super::{Worker, WorkerContext};
 use crate::launch::LOG_CLOSE;
 use crate::pod::bound::BoundPod;
+use crate::pod::state::EndCause;
 use crate::pod::status::phase;
 use crate::status_writer::PodId;
 use crate::volumes;
+use crate::volumes::space::tenant;
 use euston_api::owners::controller_of;
 use euston_client::Api;
-use euston_runtime::disk::on_disk;
+use euston_runtime::disk::on_disk_for;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, Preconditions};
 use std::time::{Duration, Instant};
@@ -42,11 +44,24 @@ impl Worker {
             }
             delete(&self.context, &self.id).await;
         }
-        // Most HTTP containers create no directory.
-        if std::fs::symlink_metadata(&self.dir).is_ok() {
-            let dir = self.dir.clone();
-            // What cannot be removed now is removed when the agent starts again.
-            let _ = on_disk(move || volumes::remove_pod(&dir)).await;
+        remove_files(self.dir.clone()).await;
+    }
+
+    /// Frees the disk space of a pod that has ended but stays in the API.
+    pub(super) async fn release_files(&mut self) {
+        self.context.volumes.forget(&self.id.uid);
+        let log_bytes_max = match self.observed.ending.as_ref().map(|ending| &ending.cause) {
+            Some(EndCause::Evicted(_)) => volumes::KEPT_LOG_BYTES_MAX,
+            _ => u64::MAX,
+        };
+        let dir = self.dir.clone();
+        if dir.exists()
+            && let Ok(Err(error)) = on_disk_for(&tenant(&dir), move || {
+                volumes::release_pod(&dir, log_bytes_max)
+            })
+            .await
+        {
+            tracing::warn!(pod = %self.id.name, %error, "cannot remove the files of a pod that has ended");
         }
     }
 
@@ -71,6 +86,15 @@ impl Worker {
             });
         futures::future::join_all(stops).await;
         tracing::debug!(pod = %self.id.name, phase = phase(&self.desire, &self.observed), "stopped the pod's containers and left the pod in the API");
+    }
+}
+
+/// Removes the directory of a deleted pod.
+pub(crate) async fn remove_files(dir: std::path::PathBuf) {
+    // Most HTTP containers create no directory.
+    if std::fs::symlink_metadata(&dir).is_ok() {
+        // What cannot be removed now is removed when the agent starts again.
+        let _ = on_disk_for(&tenant(&dir), move || volumes::remove_pod(&dir)).await;
     }
 }
 

@@ -14,7 +14,7 @@ mod results;
 mod returning;
 mod spec;
 
-pub(crate) use end::{DRAIN_MAX, delete};
+pub(crate) use end::{DRAIN_MAX, delete, remove_files};
 
 use crate::addresses::{PodAddresses, SharedAddress};
 use crate::allocations::Allocations;
@@ -188,11 +188,14 @@ pub(crate) async fn run(
         worker.enforce_capabilities();
         let wake = worker.step(latest.gone);
         if worker.observed.released {
-            // Only now, because waiters assume that the final status has been submitted.
+            let deleted = worker.pod.metadata.deletion_timestamp.is_some();
+            if !(latest.gone || deleted || worker.published.borrow().over) {
+                Box::pin(worker.release_files()).await;
+            }
+            // Only now, because waiters assume that the final status has been submitted, and the space is free.
             worker
                 .published
                 .send_if_modified(|published| !std::mem::replace(&mut published.over, true));
-            let deleted = worker.pod.metadata.deletion_timestamp.is_some();
             if latest.gone || deleted {
                 Box::pin(worker.finalize(latest.gone)).await;
                 return;

@@ -2,7 +2,7 @@
 
 use super::cpu::Throttle;
 use super::statements::StatementCache;
-use super::{Counters, Location, Rows, Value, memory, policy, vfs};
+use super::{Counters, Location, Rows, Value, disk, memory, policy, vfs};
 use crate::{Charge, Error, Limits};
 use cap_std::fs::Dir;
 use euston_platform::clock;
@@ -20,7 +20,7 @@ const PROGRESS_INSTRUCTIONS: i32 = 200;
 
 /// The allocator comes first: registering a VFS initializes SQLite.
 pub(super) static CONFIGURED: LazyLock<bool> =
-    LazyLock::new(|| memory::install() && vfs::register());
+    LazyLock::new(|| memory::install() && vfs::register() && disk::install().is_some());
 
 /// Runs one prepared statement, by way of [`Database::run`].
 type Run<'r> = &'r mut dyn FnMut(&mut Statement<'_>, &[Value]) -> Result<Rows, Error>;
@@ -47,6 +47,8 @@ impl Database {
         let (parent, path) = resolve(location).map_err(|error| failed(&error.to_string()))?;
         memory::charge_thread_to(&limits);
         vfs::confine_thread_to(&path);
+        let caller = limits.clone();
+        disk::limit_thread(Some(Box::new(move |write| caller.reserve_disk(write))));
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
             | OpenFlags::SQLITE_OPEN_CREATE
             | OpenFlags::SQLITE_OPEN_NO_MUTEX;

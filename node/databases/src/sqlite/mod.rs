@@ -1,11 +1,12 @@
 //! SQLite, through `rusqlite`.
 //!
 //! Each connection has its own thread, so that a throttled or blocked statement delays no other pod, and
-//! so that SQLite's process-wide hooks can tell connections apart: `memory` charges its allocations and
+//! so that SQLite's process-wide hooks can tell connections apart: `memory` charges its allocations, `disk` its writes, and
 //! `vfs` confines its file access. `policy` rejects SQL that affects the process. [`replica`] builds replicated databases on these.
 
 mod cpu;
 mod database;
+mod disk;
 mod memory;
 mod policy;
 pub mod replica;
@@ -14,6 +15,8 @@ mod statements;
 mod threads;
 mod vfs;
 
+#[doc(hidden)]
+pub use disk::copy_fits;
 pub use rusqlite::types::Value;
 pub use service::{Service, ServiceConnection};
 pub(crate) use threads::Threads;
@@ -94,21 +97,25 @@ impl Connection {
         };
         let counters = connection.counters.clone();
         // Sending fails only if the caller has stopped waiting.
-        threads.run(Box::new(move || {
-            let _held = (slot, stack);
-            let database = Database::open(&location, limits);
-            let _ = report.send(database.as_ref().map(drop).map_err(Error::clone));
-            if let Ok(database) = database {
-                let mut cache = StatementCache::default();
-                while let Some(job) = queue.blocking_recv() {
-                    let result =
-                        database.execute(&mut cache, &job.sql, &job.parameters, job.caller);
-                    *counters.lock() = database.counters();
-                    let _ = job.reply.send(result);
+        threads.run(
+            &limits.tenant(),
+            Box::new(move || {
+                let _held = (slot, stack);
+                let database = Database::open(&location, limits);
+                let _ = report.send(database.as_ref().map(drop).map_err(Error::clone));
+                if let Ok(database) = database {
+                    let mut cache = StatementCache::default();
+                    while let Some(job) = queue.blocking_recv() {
+                        let result =
+                            database.execute(&mut cache, &job.sql, &job.parameters, job.caller);
+                        *counters.lock() = database.counters();
+                        let _ = job.reply.send(result);
+                    }
                 }
-            }
-            memory::release_thread();
-        }))?;
+                memory::release_thread();
+                disk::limit_thread(None);
+            }),
+        )?;
         bounded(
             CONNECT_TIMEOUT,
             Box::pin(async { opened.await.map_err(closed)? }),

@@ -1,15 +1,21 @@
 //! Threads for connections. Each serves one connection at a time, and then waits for another.
 
 use super::memory::STACK_BYTES;
+use euston_shares::{Pool, Tenant};
 use parking_lot::{Condvar, Mutex};
 use rustix::process::{getpid, getpriority_process};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 /// The stack of an idle thread counts against no pod's limit. Further threads exit.
 const IDLE_MAX: usize = 16;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Threads of the process that serve a connection. Beyond its share, a caller cannot open another.
+const BUSY_MAX: usize = 4096;
+
+static BUSY: LazyLock<Pool> = LazyLock::new(|| Pool::new(BUSY_MAX));
 
 type Task = Box<dyn FnOnce() + Send>;
 
@@ -28,7 +34,17 @@ struct State {
 
 impl Threads {
     /// Runs `task` on an idle thread, or on a new one.
-    pub(super) fn run(self: &Arc<Self>, task: Task) -> io::Result<()> {
+    pub(super) fn run(self: &Arc<Self>, tenant: &Tenant, task: Task) -> io::Result<()> {
+        let refused = || {
+            io::Error::other(
+                "the application or its namespace has too many SQLite connections on this node",
+            )
+        };
+        let permit = BUSY.try_acquire(tenant, 1).ok_or_else(refused)?;
+        let task: Task = Box::new(move || {
+            let _permit = permit;
+            task();
+        });
         let mut state = self.state.lock();
         if state.tasks.len() < state.idle {
             state.tasks.push(task);
@@ -87,5 +103,14 @@ mod tests {
             });
             assert_eq!(thread.join().unwrap(), expect);
         }
+    }
+
+    #[test]
+    fn a_namespace_with_its_share_of_threads_leaves_some_to_others() {
+        let [greedy, quiet] = ["greedy", "quiet"].map(Tenant::namespace);
+        let _held = BUSY.try_acquire(&greedy, BUSY_MAX / 8 * 7).unwrap();
+        let threads = Arc::<Threads>::default();
+        assert!(threads.run(&greedy, Box::new(|| ())).is_err());
+        threads.run(&quiet, Box::new(|| ())).unwrap();
     }
 }

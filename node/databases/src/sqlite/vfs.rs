@@ -24,6 +24,14 @@ pub(super) fn confine_thread_to(database: &Path) {
     DATABASE.set(Some(database.as_os_str().as_bytes().to_vec()));
 }
 
+/// Whether `file` is the rollback journal of this thread's database.
+pub(super) fn is_journal(file: std::os::fd::BorrowedFd<'_>) -> bool {
+    let path = DATABASE.with_borrow(|database| Some([database.as_deref()?, b"-journal"].concat()));
+    let journal = path.and_then(|path| rustix::fs::lstat(path).ok());
+    let both = journal.zip(rustix::fs::fstat(file).ok());
+    both.is_some_and(|(journal, file)| journal.st_ino == file.st_ino)
+}
+
 /// The wrapped VFS, if this thread may use the file `name`. Temporary files have a null name.
 unsafe fn inner(vfs: *mut sqlite3_vfs, name: *const c_char) -> Option<*mut sqlite3_vfs> {
     if name.is_null() {

@@ -9,13 +9,13 @@ use euston_data::log::{
     self, CALL_TIMEOUT, Call, MEDIA_TYPE, PATH, RESPONSE_BYTES_MAX, Reply, Response,
 };
 use euston_data::{DataLog, Error, Name};
+use euston_shares::{Pool, Tenant};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use kube::client::Body;
 use prost::Message;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// Longer than the server's timeout, whose error is more informative.
@@ -30,8 +30,8 @@ const BULK_CALLS_MAX: usize = 64;
 /// Sends each call as one request to the API server.
 pub struct DataLogClient {
     client: kube::Client,
-    calls: Semaphore,
-    bulk_calls: Semaphore,
+    calls: Pool,
+    bulk_calls: Pool,
 }
 
 impl DataLogClient {
@@ -39,8 +39,8 @@ impl DataLogClient {
     pub fn new(client: kube::Client) -> Self {
         Self {
             client,
-            calls: Semaphore::new(CALLS_MAX),
-            bulk_calls: Semaphore::new(BULK_CALLS_MAX),
+            calls: Pool::new(CALLS_MAX),
+            bulk_calls: Pool::new(BULK_CALLS_MAX),
         }
     }
 
@@ -78,13 +78,13 @@ impl DataLog for DataLogClient {
             call,
             Call::Acquire(_) | Call::Commit(_) | Call::Confirm(_) | Call::Release(_)
         );
-        // The semaphores are never closed.
+        let tenant = Tenant::application(name.namespace(), name.name());
         let permits = async {
             let bulk = match is_for_ownership {
                 true => None,
-                false => self.bulk_calls.acquire().await.ok(),
+                false => Some(self.bulk_calls.acquire(&tenant, 1).await),
             };
-            (bulk, self.calls.acquire().await)
+            (bulk, self.calls.acquire(&tenant, 1).await)
         };
         let busy = |_| Error::Unavailable("the node has too many calls to the servers".into());
         let _permits = timeout(CALL_TIMEOUT, permits).await.map_err(busy)?;
@@ -138,6 +138,34 @@ mod tests {
             let status = StatusCode::from_u16(status).unwrap();
             let error = interpret(status, Some(media_type), body).unwrap_err();
             assert_eq!(error.code(), code, "{status}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_namespace_with_unanswered_calls_leaves_slots_to_others() {
+        let server = tower::service_fn(|request: Request<Body>| async {
+            let body = request.into_body().collect().await.unwrap().to_bytes();
+            if log::Request::decode(body).unwrap().namespace == "greedy" {
+                std::future::pending::<()>().await;
+            }
+            let body = Response::from(Err(Error::Fenced)).encode_to_vec();
+            http::Response::builder()
+                .header(CONTENT_TYPE, MEDIA_TYPE)
+                .body(Body::from(body))
+        });
+        let client = std::sync::Arc::new(DataLogClient::new(kube::Client::new(server, "default")));
+        for call in [
+            Call::Read(Default::default()),
+            Call::Confirm(Default::default()),
+        ] {
+            for number in 0..CALLS_MAX {
+                let name = Name::new("greedy", &format!("d{number}")).unwrap();
+                let (client, call) = (client.clone(), call.clone());
+                tokio::spawn(async move { client.call(&name, call).await });
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            let quiet = Name::new("quiet", "d").unwrap();
+            assert_eq!(client.call(&quiet, call).await.unwrap_err(), Error::Fenced);
         }
     }
 }

@@ -180,7 +180,10 @@ impl PodResources<'_> {
             format!("wasi:blobstore has no storage at {path:?}: mount a volume there, or set the annotation {BLOBSTORE_ANNOTATION} to a volume's mount path")
         })?;
         let store = Blobstore::new(mount.host.clone(), within, mount.read_only);
-        Ok(Some(Arc::new(store)))
+        let namespace = self.pod.metadata.namespace.as_deref().unwrap_or_default();
+        Ok(Some(Arc::new(
+            store.for_tenant(euston_shares::Tenant::namespace(namespace)),
+        )))
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod blobstore;
 mod config;
 pub mod databases;
 pub(crate) mod environment;
+pub(crate) mod file_writes;
 mod http_client;
 pub(crate) mod keyvalue;
 pub mod llm;
@@ -15,6 +16,8 @@ pub(crate) mod outbound;
 mod secrets;
 pub(crate) mod services;
 pub mod sockets;
+#[doc(hidden)]
+pub mod space;
 pub(crate) mod spin1;
 pub(crate) mod stdio;
 mod tls;

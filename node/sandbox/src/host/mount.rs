@@ -1,5 +1,7 @@
 //! Directories of the host that guests see.
 
+use super::file_writes::Spaces;
+use super::space::{Growth, Reservation, Space};
 use crate::StartError;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -52,6 +54,7 @@ pub struct HostDir {
     path: PathBuf,
     make: Option<Arc<Make>>,
     filler: Option<Arc<dyn LazyPopulator>>,
+    space: Option<Arc<dyn Space>>,
     _keep: Option<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -68,6 +71,35 @@ impl HostDir {
             _keep: Some(Arc::new(keep)),
             ..self
         }
+    }
+
+    /// Limits what guests write to it.
+    #[doc(hidden)]
+    pub fn set_space(&mut self, space: Option<Arc<dyn Space>>) {
+        self.space = space;
+    }
+
+    /// Its space, if that is limited.
+    #[doc(hidden)]
+    pub fn space(&self) -> Option<Arc<dyn Space>> {
+        self.space.clone()
+    }
+
+    /// Reserves the space for creating `path` and its parents, unless it exists. Blocks.
+    ///
+    /// # Errors
+    /// `ENOSPC`, or the directory cannot be opened.
+    #[doc(hidden)]
+    pub fn reserve_path(&self, path: &Path) -> io::Result<Option<Reservation>> {
+        let Some(space) = &self.space else {
+            return Ok(None);
+        };
+        let dir = cap_std::fs::Dir::open_ambient_dir(self.ready()?, cap_std::ambient_authority())?;
+        let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !dir.exists(path);
+        let files = path.ancestors().take_while(is_missing).count() as u64;
+        space
+            .blocking_reserve(Growth::new(files * Growth::ENTRY.bytes, files))
+            .map(Some)
     }
 
     /// A directory that is created on first use. `make` may be called repeatedly and concurrently.
@@ -111,6 +143,7 @@ impl HostDir {
         let make = self.make.clone()?;
         Some(Self {
             make: Some(make),
+            space: self.space.clone(),
             ..Self::from(path)
         })
     }
@@ -138,6 +171,7 @@ impl<P: Into<PathBuf>> From<P> for HostDir {
             path: path.into(),
             make: None,
             filler: None,
+            space: None,
             _keep: None,
         }
     }
@@ -157,11 +191,14 @@ impl PartialEq for HostDir {
 
 impl Eq for HostDir {}
 
+/// Open directories, and their spaces.
+type Opened = (WasiFilesystemCtx, Spaces);
+
 /// A container's mounted directories. They are open only while it has sandboxes and shortly
 /// afterwards: most of ten thousand pods are idle, and file descriptors are limited.
 pub(crate) struct Files {
     mounts: Arc<[Mount]>,
-    open: Mutex<Option<WasiFilesystemCtx>>,
+    open: Mutex<Option<Opened>>,
 }
 
 impl Files {
@@ -199,7 +236,7 @@ impl Files {
     ///
     /// # Errors
     /// [`StartError::Mount`] for the first that cannot be opened.
-    pub(crate) fn get(&self) -> Result<WasiFilesystemCtx, StartError> {
+    pub(crate) fn get(&self) -> Result<Opened, StartError> {
         let mut kept = self.open.lock();
         if let Some(files) = &*kept {
             return Ok(files.clone());
@@ -226,11 +263,9 @@ impl Clone for Files {
 
 /// Also returns whether all directories were opened. Creating one may fail on a full disk, and one
 /// may not have been populated. Only programs that use such a directory then fail.
-fn open<'a>(
-    mounts: impl IntoIterator<Item = &'a Mount>,
-) -> Result<(WasiFilesystemCtx, bool), StartError> {
+fn open<'a>(mounts: impl IntoIterator<Item = &'a Mount>) -> Result<(Opened, bool), StartError> {
     let mut builder = WasiCtx::builder();
-    let mut whole = true;
+    let (mut whole, mut spaces, mut last) = (true, Vec::new(), None);
     for mount in mounts {
         if mount.host.filler.is_some() && !mount.host.path().is_dir() {
             whole = false;
@@ -251,8 +286,15 @@ fn open<'a>(
         builder
             .preopened_dir(path, &mount.guest, permissions)
             .map_err(|error| mount.fail(crate::error::wasmtime_chain(&error)))?;
+        spaces.push(mount.host.space().filter(|_| !mount.read_only));
+        last = Some(mount);
     }
-    Ok((std::mem::take(builder.build().filesystem()), whole))
+    let mut files = std::mem::take(builder.build().filesystem());
+    let spaces = match last {
+        Some(mount) => Spaces::new(&mut files, spaces).map_err(|e| mount.fail(e.to_string()))?,
+        None => Spaces::default(),
+    };
+    Ok(((files, spaces), whole))
 }
 
 #[cfg(test)]

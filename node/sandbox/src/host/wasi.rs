@@ -4,6 +4,7 @@
 //! [`super::sockets`] replaces.
 
 use super::environment::{HasProgram, ProgramView};
+use super::file_writes;
 use crate::state::Guest;
 use wasmtime::component::{HasData, Linker, ResourceTable};
 use wasmtime_wasi::cli::{WasiCli, WasiCliView};
@@ -66,5 +67,11 @@ pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     p3::filesystem::types::add_to_linker::<_, WasiFilesystem>(linker, Guest::file_view)?;
     wasmtime_wasi::p3::clocks::add_to_linker(linker)?;
     wasmtime_wasi::p3::random::add_to_linker(linker)?;
+    linker.allow_shadowing(true);
+    for version in std::iter::once("0.2.0").chain(euston_interfaces::WASI_P2_CANDIDATES) {
+        file_writes::p2::link(&mut linker.instance(&format!("wasi:filesystem/types@{version}"))?)?;
+    }
+    file_writes::p3::link(&mut linker.instance("wasi:filesystem/types@0.3.0")?)?;
+    linker.allow_shadowing(false);
     super::http_client::link(linker)
 }

@@ -15,6 +15,7 @@ pub(super) fn link(module: &mut Linker<ModuleGuest>) -> wasmtime::Result<()> {
     module.func_wrap(WASI_P1, "proc_exit", |code: i32| -> wasmtime::Result<()> {
         Err(I32Exit(code).into())
     })?;
+    super::file_writes::p1::link(module)?;
     module.allow_shadowing(false);
     Ok(())
 }

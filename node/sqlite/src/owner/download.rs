@@ -3,6 +3,7 @@
 use super::{disk_failure, on_disk};
 use crate::retry::Servers;
 use euston_data::log::{Call, Ownership, Read};
+use euston_databases::sqlite::copy_fits;
 use euston_databases::sqlite::replica::{Cause, FILE};
 use futures::{TryStreamExt, stream};
 use std::fs::File;
@@ -26,7 +27,7 @@ pub(super) async fn download(
     };
     let file = Arc::new(on_disk(create).await.map_err(disk_failure)?);
     let copy = |offset: u64| {
-        let file = file.clone();
+        let (file, size) = (file.clone(), ownership.size);
         async move {
             let length = PART_BYTES.min(ownership.size - offset);
             let read = Call::Read(Read {
@@ -39,7 +40,10 @@ pub(super) async fn download(
                 let why = "the servers sent an incomplete copy of the database";
                 return Err(Cause::Failed(why.into()));
             }
-            let written = on_disk(move || file.write_all_at(&data, offset));
+            let written = on_disk(move || match copy_fits(&file, size) {
+                true => file.write_all_at(&data, offset),
+                false => Err(std::io::ErrorKind::StorageFull.into()),
+            });
             written.await.map_err(disk_failure)
         }
     };

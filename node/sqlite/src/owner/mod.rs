@@ -15,6 +15,7 @@ use euston_databases::sqlite::replica::{
 };
 use euston_databases::{Error, Limits};
 use euston_platform::clock;
+use euston_shares::Tenant;
 use parking_lot::Mutex;
 use prometheus::Histogram;
 use shipper::Shipper;
@@ -35,6 +36,7 @@ pub(crate) struct Grant {
 
 pub(crate) struct Owned {
     pub(crate) replica: Arc<Replica>,
+    pub(crate) namespace: Tenant,
     caller_token: Bytes,
     demand: Mutex<Demand>,
     size: AtomicU64,
@@ -128,6 +130,7 @@ impl Replicator {
         let mut replicator = Self {
             owned: Arc::new(Owned {
                 replica,
+                namespace: Tenant::namespace(servers.name.namespace()),
                 caller_token: ownership.caller_token.clone(),
                 demand: Mutex::new(Demand::new(Instant::now())),
                 size: AtomicU64::new(ownership.size),

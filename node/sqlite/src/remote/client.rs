@@ -4,6 +4,7 @@ use super::frames::{self, Frame};
 use super::messages::{Call, Reply, Request};
 use super::{CALLS_MAX, QUEUED_MAX};
 use crate::config::Config;
+use euston_shares::{Permit, Pool, Tenant};
 use parking_lot::Mutex;
 use prost::Message;
 use std::collections::HashMap;
@@ -21,7 +22,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Why a call has no reply.
 #[derive(Debug, Clone)]
 pub(crate) enum LinkError {
-    /// The link has [`CALLS_MAX`] calls.
+    /// The database or its namespace has its share of the link's [`CALLS_MAX`] calls.
     Overloaded,
     /// The call was not sent.
     Unreachable,
@@ -40,6 +41,7 @@ pub(crate) struct Links {
 pub(crate) struct Link {
     outgoing: mpsc::Sender<Frame>,
     calls: Mutex<Calls>,
+    slots: Pool,
     closing: CancellationToken,
 }
 
@@ -56,6 +58,8 @@ pub(crate) struct RemoteSession {
     pub(crate) link: Arc<Link>,
     id: u64,
     is_open: bool,
+    /// Passes to the next call of the session.
+    slot: Option<Permit>,
 }
 
 impl Drop for RemoteSession {
@@ -89,6 +93,7 @@ impl Links {
         let link = Arc::new(Link {
             outgoing,
             calls: Mutex::default(),
+            slots: Pool::new(CALLS_MAX),
             closing: self.aborted.child_token(),
         });
         links.retain(|_, link| link.strong_count() > 0);
@@ -104,15 +109,21 @@ impl Link {
     pub(crate) async fn call(
         self: &Arc<Self>,
         mut call: Call,
-        session: Option<RemoteSession>,
+        mut session: Option<RemoteSession>,
     ) -> Result<(Reply, Option<RemoteSession>), LinkError> {
+        let slot = match &mut session {
+            Some(session) => session.slot.take(),
+            None => self
+                .slots
+                .try_acquire(&Tenant::application(&*call.namespace, &*call.name), 1),
+        };
         let (sender, reply) = oneshot::channel();
         let id = {
             let mut calls = self.calls.lock();
             if calls.is_closed {
                 return Err(LinkError::Unreachable);
             }
-            if session.is_none() && calls.open.len() >= CALLS_MAX {
+            if slot.is_none() {
                 return Err(LinkError::Overloaded);
             }
             calls.last_id += 1;
@@ -124,6 +135,7 @@ impl Link {
             link: self.clone(),
             id,
             is_open: true,
+            slot,
         };
         if let Some(mut session) = session {
             (call.session, session.is_open) = (session.id, false);

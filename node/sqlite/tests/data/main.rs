@@ -6,4 +6,5 @@ mod cluster;
 mod failures;
 mod scripts;
 mod sessions;
+mod shares;
 mod storage;

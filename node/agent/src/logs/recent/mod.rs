@@ -10,6 +10,7 @@ use euston_api::logs::NodeLogs;
 use euston_client::Informer;
 use euston_network::traffic::Workload;
 use euston_sandbox::Output;
+use euston_shares::{Ledger, Tenant};
 use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use output::RecordedOutput;
@@ -17,9 +18,9 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The limit for all workloads. Beyond it the largest buffers shrink, so a noisy workload cannot displace a quiet one.
+/// The limit for all workloads. Beyond it the largest buffers of the largest namespaces shrink.
 const BYTES_MAX: usize = 16 << 20;
-/// Workloads without a container here that are kept, such as finished Jobs. Those that wrote last stay.
+/// Workloads without a container here that one namespace keeps, such as finished Jobs. Those that wrote last stay.
 const ENDED_MAX: usize = 1000;
 /// Ended workloads are counted after this many new ones.
 const SWEEP_INTERVAL: usize = 256;
@@ -125,18 +126,21 @@ impl RecentLogs {
             return;
         };
         let counted = self.bytes.load(Ordering::Relaxed);
-        let (mut limit, mut total) = (buffer::BYTES_MAX, usize::MAX);
-        // The margin keeps sweeps rare.
-        while total > BYTES_MAX / 4 * 3 {
-            let sizes = index.buffers.values().map(|buffer| {
-                let mut buffer = buffer.lock();
-                if buffer.bytes() > limit {
-                    buffer.shrink_to(limit);
-                }
-                buffer.bytes()
-            });
-            total = sizes.sum();
-            limit /= 2;
+        let mut namespaces = AHashMap::<&str, (usize, Vec<&Mutex<Buffer>>)>::new();
+        for (key, buffer) in &index.buffers {
+            let (bytes, buffers) = namespaces.entry(namespace_of(key)).or_default();
+            *bytes += buffer.lock().bytes();
+            buffers.push(buffer);
+        }
+        let mut namespaces: Vec<_> = namespaces.into_values().collect();
+        namespaces.sort_unstable_by_key(|(bytes, _)| *bytes);
+        // Each namespace keeps an equal part of what the smaller ones leave. The margin keeps sweeps rare.
+        let mut total = 0;
+        for (done, (_, buffers)) in namespaces.iter().enumerate() {
+            total += shrink(
+                buffers,
+                (BYTES_MAX / 4 * 3 - total) / (namespaces.len() - done),
+            );
         }
         let freed = counted.saturating_sub(total);
         self.bytes.fetch_sub(freed, Ordering::Relaxed);
@@ -147,14 +151,40 @@ impl Index {
     fn forget_ended(&mut self) {
         self.added = 0;
         let has_ended = |buffer: &Arc<Mutex<Buffer>>| Arc::strong_count(buffer) == 1;
-        let ended = self.buffers.values().filter(|buffer| has_ended(buffer));
-        let mut times: Vec<i64> = ended.map(|buffer| buffer.lock().last()).collect();
-        times.sort_unstable_by(|a, b| b.cmp(a));
-        // A workload that wrote nothing has the time 0.
-        let cutoff = times.get(ENDED_MAX).copied().unwrap_or(0);
-        self.buffers
-            .retain(|_, buffer| !has_ended(buffer) || buffer.lock().last() > cutoff);
+        let ended = self.buffers.iter().filter(|(_, buffer)| has_ended(buffer));
+        let mut ended: Vec<_> = ended
+            .map(|(key, buffer)| (buffer.lock().last(), key.clone()))
+            .collect();
+        ended.sort_unstable_by(|a, b| b.cmp(a));
+        let mut kept = Ledger::new(ENDED_MAX + ENDED_MAX.div_ceil(7), 0);
+        for (time, key) in ended {
+            // A workload that wrote nothing has the time 0.
+            if time == 0 || !kept.try_add(&Tenant::namespace(namespace_of(&key)), 1) {
+                self.buffers.remove(&key);
+            }
+        }
     }
+}
+
+fn namespace_of(key: &str) -> &str {
+    key.split('/').next().unwrap_or_default()
+}
+
+/// Shrinks the largest buffers until all fit into `bytes_max`, and returns their size.
+fn shrink(buffers: &[&Mutex<Buffer>], bytes_max: usize) -> usize {
+    let (mut limit, mut total) = (buffer::BYTES_MAX, usize::MAX);
+    while total > bytes_max {
+        let sizes = buffers.iter().map(|buffer| {
+            let mut buffer = buffer.lock();
+            if buffer.bytes() > limit {
+                buffer.shrink_to(limit);
+            }
+            buffer.bytes()
+        });
+        total = sizes.sum();
+        limit /= 2;
+    }
+    total
 }
 
 #[cfg(test)]
@@ -234,5 +264,15 @@ mod tests {
         assert_eq!(lines(&logs, "a", "running"), ["first"]);
         assert_eq!(lines(&logs, "a", "2999"), ["done"]);
         assert!(lines(&logs, "a", "0").is_empty());
+    }
+
+    #[test]
+    fn the_many_workloads_of_a_namespace_displace_nothing_of_another() {
+        let logs = Arc::default();
+        pod(&logs, "quiet", "job").write(StdStream::Stdout, &b"kept\n".repeat(1000));
+        for n in 0..2 * ENDED_MAX {
+            pod(&logs, "greedy", &n.to_string()).write(StdStream::Stdout, &[b'x'; 32 << 10]);
+        }
+        assert_eq!(lines(&logs, "quiet", "job").len(), 1000);
     }
 }

@@ -15,6 +15,7 @@ use crate::streams::live::LiveContainer;
 use crate::streams::pipe::Pipe;
 use cap_std::ambient_authority;
 use cap_std::fs::{Dir, MetadataExt};
+use euston_sandbox::space::Metered;
 use euston_sandbox::{Mount, Output, StdStream};
 use euston_streams::{CommandSession, Inbox, Outcome};
 use flate2::Compression;
@@ -500,6 +501,7 @@ impl Volumes<'_> {
                 format!("the volume at {} is read-only", mount.guest),
             ));
         }
+        let _reserved = mount.host.reserve_path(&inner)?;
         let kind = entry.header().entry_type();
         if kind == EntryType::Directory {
             if !inner.as_os_str().is_empty() {
@@ -520,7 +522,10 @@ impl Volumes<'_> {
         }
         match kind {
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                io::copy(entry, &mut dir.create(&inner)?)?;
+                io::copy(
+                    &mut Metered::file(entry, mount.host.space()),
+                    &mut dir.create(&inner)?,
+                )?;
                 Ok(())
             }
             EntryType::Symlink => {

@@ -1,15 +1,17 @@
 //! PersistentVolumes that are directories of this node.
 //!
 //! [`directories`] is their layout on disk. [`mount`] creates or checks one for a pod, and [`reconcile`] follows the
-//! volumes in the API.
+//! volumes in the API. [`usage`] reports how full they are.
 
 mod directories;
 mod mount;
 mod reconcile;
+mod usage;
 
 pub(crate) use directories::Directories;
 pub(super) use mount::prepare;
 pub(crate) use reconcile::{keep, pod_index};
+pub(crate) use usage::apply_size;
 
 use crate::pod::bound::BoundPod;
 use euston_api::volumes::pod_claims;

@@ -3,9 +3,11 @@
 //! A deleted volume stays in the API until the node has removed its directory and its finalizer. A directory that the API
 //! has no volume for, as after a restore of an older backup, gets a retained one.
 
-use super::{Directories, is_mounted_by, mount};
+use super::{Directories, is_mounted_by, mount, usage};
 use crate::config::AgentConfig;
+use crate::metrics::volumes::VolumeStats;
 use crate::pod::bound::BoundPod;
+use crate::volumes::space::Disks;
 use euston_api::labels::HOSTNAME;
 use euston_api::local_path::{Directory, Transfer, retained_copy};
 use euston_api::volumes::{FINALIZER_LOCAL_PATH, FINALIZER_VOLUME, local_path_node, pod_claims};
@@ -26,7 +28,7 @@ const WORKERS: usize = 2;
 /// The poll interval for a deleted volume that a pod still uses.
 const IN_USE: Duration = Duration::from_secs(1);
 /// Index of the node's pods by the `namespace/name` of their claims.
-const BY_CLAIM: &str = "claim";
+pub(super) const BY_CLAIM: &str = "claim";
 
 /// The index that [`keep`] needs.
 pub(crate) fn pod_index() -> (&'static str, fn(&BoundPod) -> Vec<String>) {
@@ -74,6 +76,7 @@ fn step(volume: &PersistentVolume, me: &str) -> Step {
 /// Runs until shutdown.
 pub(crate) async fn keep(
     config: Arc<AgentConfig>,
+    (disks, stats): (Arc<Disks>, Arc<VolumeStats>),
     pods: Informer<BoundPod>,
     shutdown: CancellationToken,
 ) {
@@ -82,9 +85,12 @@ pub(crate) async fn keep(
     let volumes: Informer<PersistentVolume> = Informer::start(client, mine, shutdown.clone());
     let queue: WorkQueue<ObjectKey> = WorkQueue::default();
     volumes.on_change({
-        let queue = queue.clone();
+        let (queue, disks, config) = (queue.clone(), disks.clone(), config.clone());
         move |delta| match (delta.old, delta.new) {
-            (_, Some(volume)) => queue.add(ObjectKey::of(&volume.metadata)),
+            (_, Some(volume)) => {
+                usage::apply_size(&disks, &config.data_dir, volume);
+                queue.add(ObjectKey::of(&volume.metadata));
+            }
             // A move removes its source itself.
             (Some(moved), None) if Transfer::of(moved).is_some() => {}
             _ => queue.add(ObjectKey::cluster(UNKNOWN_DIRECTORIES)),
@@ -94,6 +100,7 @@ pub(crate) async fn keep(
         return;
     }
     queue.add(ObjectKey::cluster(UNKNOWN_DIRECTORIES));
+    let reports = usage::report(config.clone(), disks, stats, volumes.clone(), pods.clone());
     let reconciler = Arc::new(Reconciler {
         config,
         volumes,
@@ -103,7 +110,8 @@ pub(crate) async fn keep(
         let reconciler = reconciler.clone();
         async move { reconciler.reconcile(&key).await }
     };
-    run_workers("local-path", queue, WORKERS, shutdown, reconcile).await;
+    let workers = run_workers("local-path", queue, WORKERS, shutdown.clone(), reconcile);
+    tokio::join!(workers, shutdown.run_until_cancelled(Box::pin(reports)));
 }
 
 struct Reconciler {

@@ -379,7 +379,7 @@ async fn write_tracked(manager: &VolumeManager, key: &VolumeKey) -> Result<(), S
         // The pod has terminated, and this write may have recreated its directory, so remove it
         // again. Nothing is removed at shutdown.
         None if manager.shutdown.is_cancelled() => {}
-        None => drop(on_disk(move || volumes::remove_pod(&dir)).await),
+        None => drop(on_disk(move || volumes::release_pod(&dir, u64::MAX)).await),
     }
     written.map(|_| ())
 }

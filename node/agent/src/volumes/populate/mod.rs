@@ -17,7 +17,8 @@ use crate::heartbeat::Offline;
 use crate::pod::{namespace, spec_of};
 use crate::volumes;
 use crate::volumes::tokens;
-use euston_runtime::disk::on_disk;
+use euston_runtime::disk::on_disk_for;
+use euston_sandbox::space::{BLOCK_BYTES, Growth};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, PodSpec, Volume};
 use std::net::IpAddr;
@@ -30,6 +31,9 @@ use std::time::{Duration, Instant};
 /// controller.
 const ARRIVAL: Duration = Duration::from_secs(3);
 const ARRIVAL_PAUSE: Duration = Duration::from_millis(100);
+
+/// Volumes up to this size are written without a reservation, so that a namespace without space still gets its tokens.
+const UNCOUNTED_BYTES_MAX: u64 = 64 << 10;
 
 /// Volumes of a pod that are written together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -64,6 +68,7 @@ impl Part {
 pub(crate) struct VolumeSources {
     pub(crate) config: Arc<AgentConfig>,
     pub(crate) configs: Arc<Configs>,
+    pub(crate) disks: Arc<volumes::space::Disks>,
     pub(crate) fields: NodeFields,
     pub(crate) offline: Offline,
     pub(crate) clock: Clock,
@@ -110,6 +115,29 @@ async fn tokens_on_disk(
     (found, due)
 }
 
+/// What writing volumes adds to the files that they have. An estimate if that is small, which needs no I/O.
+fn growth(dir: &Path, contents: &[(String, volumes::Content)]) -> Growth {
+    let mut growth = Growth::default().overhead();
+    for (volume, content) in contents {
+        let volumes::Content::Files(files) = content else {
+            continue;
+        };
+        for (path, file) in files {
+            let bytes = file.bytes.len() as u64;
+            let is_present = || {
+                volumes::file(dir, volume, path)
+                    .metadata()
+                    .is_ok_and(|old| old.len() >= bytes)
+            };
+            if growth.bytes + bytes + BLOCK_BYTES <= UNCOUNTED_BYTES_MAX || !is_present() {
+                growth.bytes += bytes + BLOCK_BYTES;
+                growth.files += 1;
+            }
+        }
+    }
+    growth
+}
+
 /// Writes what is not there or has changed. Returns how long until a token is due. `issued` keeps the tokens for a
 /// caller that tries again.
 async fn write_now(
@@ -144,7 +172,9 @@ async fn write_now(
     let (tokens, due) = issued.get_or_insert_default();
     let due = *due;
     let claimed = match part {
-        Part::Others => volumes::claims::find(&from.config, from.clock, pod, spec, dir).await?,
+        Part::Others => {
+            volumes::claims::find(&from.config, &from.disks, from.clock, pod, spec, dir).await?
+        }
         Part::Tokens => volumes::claims::Claimed::new(),
     };
     let fields = from.fields.of_pod(pod, ip);
@@ -157,8 +187,16 @@ async fn write_now(
             Ok((volume.name.clone(), content))
         })
         .collect::<Result<Vec<_>, String>>()?;
+    let _reserved = match growth(dir, &contents) {
+        growth if growth.bytes <= UNCOUNTED_BYTES_MAX => None,
+        growth => {
+            let space = from.disks.of_pods(namespace(pod));
+            let reserved = Box::pin(space.reserve(growth)).await;
+            Some(reserved.map_err(|error| format!("cannot write the pod's volumes: {error}"))?)
+        }
+    };
     let dir = dir.to_owned();
-    on_disk(move || {
+    on_disk_for(&volumes::space::tenant(&dir), move || {
         for (name, content) in contents {
             volumes::write(&dir, &name, &content)
                 .map_err(|error| format!("cannot write the volume {name:?}: {error}"))?;

@@ -8,29 +8,30 @@ use super::{Failure, Response, State, Work, file};
 use crate::pool::CALL_TIMEOUT;
 use crate::sqlite::{Threads, database};
 use crate::{Charge, Error, Limits};
+use euston_shares::Pool;
 use parking_lot::{Condvar, Mutex};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
 /// Sessions of a node that may serve further connections. Their memory between calls counts against no pod. Other sessions
 /// close after use.
-const REUSABLE_MAX: usize = 64;
+const REUSABLE_MAX: usize = 88;
 
 /// The threads of all replicas of a node.
 pub struct SessionPool {
     pub(super) threads: Arc<Threads>,
-    pub(super) reusable: Arc<Semaphore>,
+    pub(super) reusable: Pool,
 }
 
 impl Default for SessionPool {
     fn default() -> Self {
         Self {
             threads: Arc::default(),
-            reusable: Arc::new(Semaphore::new(REUSABLE_MAX)),
+            reusable: Pool::new(REUSABLE_MAX),
         }
     }
 }

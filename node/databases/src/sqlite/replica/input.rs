@@ -160,9 +160,9 @@ impl Replica {
         let (id, (sender, jobs)) = (self.new_id(), mpsc::sync_channel(1));
         input.sessions.insert(id, sender);
         drop(input);
-        let replica = self.clone();
+        let (replica, tenant) = (self.clone(), job.limits.tenant());
         let session = Box::new(move || session::serve(&replica, id, job, &jobs));
-        if self.pool.threads.run(session).is_err() {
+        if self.pool.threads.run(&tenant, session).is_err() {
             self.remove_session(id);
         }
     }

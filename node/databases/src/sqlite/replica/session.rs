@@ -7,7 +7,7 @@ use super::rules::Rules;
 use super::runner::Runner;
 use super::{FILE, Failure, Response, counters};
 use crate::sqlite::database::Database;
-use crate::sqlite::{Location, THREAD_BYTES, memory, policy};
+use crate::sqlite::{Location, THREAD_BYTES, disk, memory, policy};
 use crate::{Charge, Error, Limits, Unlimited};
 use parking_lot::Mutex;
 use rusqlite::config::DbConfig;
@@ -69,6 +69,9 @@ fn open(replica: &Arc<Replica>, hooks: &Arc<Hooks>, job: &Job) -> Result<Databas
         path: FILE.into(),
     };
     let mut database = Database::open(&location, job.limits.clone())?;
+    disk::limit_thread(Some(Box::new(|write| {
+        disk::copy_fits(write.file, write.offset + write.bytes).then(|| Box::new(()) as _)
+    })));
     let throttle = database.throttle.clone();
     throttle.lock().caller = job.caller.clone();
     let connection = &mut database.connection;
@@ -151,7 +154,7 @@ fn run_jobs(
             && !database.throttle.lock().has_low_priority()
             && memory::thread_bytes() <= REUSED_BYTES_MAX
             && {
-                let acquire = || replica.pool.reusable.clone().try_acquire_owned().ok();
+                let acquire = || replica.pool.reusable.try_acquire(&job.limits.tenant(), 1);
                 reusable = reusable.or_else(acquire);
                 reusable.is_some()
             };

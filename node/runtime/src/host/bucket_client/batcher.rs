@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::keyvalue::{BATCH_CALLS_MAX, Batch, BatchCall, CALL_BYTES_MAX};
+use euston_shares::Permit;
 use parking_lot::Mutex;
 use tokio::runtime::{self, Handle};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::request::{self, BatchedResult, Failure};
@@ -54,7 +55,7 @@ struct State {
 struct Caller {
     reply: oneshot::Sender<BatchedResult>,
     /// Bounds the queues and the batches in flight, even if callers stop waiting.
-    _slot: Arc<OwnedSemaphorePermit>,
+    _slot: Arc<Permit>,
 }
 
 impl Batcher {
@@ -71,7 +72,7 @@ impl Batcher {
         self: &Arc<Self>,
         call: &BatchCall,
         reads: bool,
-        slot: &Arc<OwnedSemaphorePermit>,
+        slot: &Arc<Permit>,
     ) -> BatchedResult {
         let result = self.enqueue(call, reads, slot)?.await;
         result.unwrap_or_else(|_| Some(Err(stopping())))
@@ -81,7 +82,7 @@ impl Batcher {
         self: &Arc<Self>,
         call: &BatchCall,
         reads: bool,
-        slot: &Arc<OwnedSemaphorePermit>,
+        slot: &Arc<Permit>,
     ) -> Option<oneshot::Receiver<BatchedResult>> {
         if call.call.len() > BATCHED_BYTES_MAX {
             return None;

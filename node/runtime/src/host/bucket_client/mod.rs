@@ -14,16 +14,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::keyvalue::{BatchCall, Call, CallResponse, Verb};
+use euston_shares::{Permit, Pool, Tenant};
 use prost::Message;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use batcher::Batcher;
 use request::{CALL_TIMEOUT, Failure};
 
-/// Concurrent calls of all guests of a node; further ones wait. Each may need a stream of its own.
-/// The API server allows 1,000 per connection, and the node's watches need some.
-const CALLS_MAX: usize = 64;
+/// Concurrent calls of all guests of a node, of which one bucket gets 64; further ones wait. Each may need a stream.
+const CALLS_MAX: usize = 86;
 /// How long a write is retried while no server can be reached. That covers a server's restart, but not an outage.
 const UNREACHABLE_MAX: Duration = Duration::from_secs(5);
 /// The pause between two attempts.
@@ -44,7 +43,7 @@ pub(crate) enum CallError {
 pub(crate) struct Calls {
     client: kube::Client,
     batcher: Arc<Batcher>,
-    slots: Arc<Semaphore>,
+    slots: Pool,
 }
 
 impl Calls {
@@ -53,7 +52,7 @@ impl Calls {
         Arc::new(Self {
             batcher: Batcher::new(client.clone()),
             client,
-            slots: Arc::new(Semaphore::new(CALLS_MAX)),
+            slots: Pool::new(CALLS_MAX),
         })
     }
 
@@ -73,13 +72,12 @@ impl Calls {
         };
         let began = Instant::now();
         let deadline = began + CALL_TIMEOUT;
-        let slot = match self.slots.clone().try_acquire_owned() {
-            Ok(slot) => Some(slot),
-            // The semaphore is never closed.
-            Err(_) => Box::pin(timeout_at(deadline, self.slots.clone().acquire_owned()))
+        let tenant = Tenant::application(namespace, bucket);
+        let slot = match self.slots.try_acquire(&tenant, 1) {
+            None => Box::pin(timeout_at(deadline, self.slots.acquire(&tenant, 1)))
                 .await
-                .ok()
-                .and_then(Result::ok),
+                .ok(),
+            slot => slot,
         };
         let slot = slot.ok_or_else(|| CallError::NotApplied(request::timeout_message()))?;
         let slot = Arc::new(slot);
@@ -110,7 +108,7 @@ impl Calls {
         &self,
         call: &BatchCall,
         reads: bool,
-        slot: &Arc<OwnedSemaphorePermit>,
+        slot: &Arc<Permit>,
     ) -> Result<CallResponse, Failure> {
         match self.batcher.send(call, reads, slot).await {
             Some(result) => result,

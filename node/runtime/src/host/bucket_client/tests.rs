@@ -252,7 +252,7 @@ async fn a_write_without_a_response_may_have_been_applied() {
     let expect = CallError::MaybeApplied(request::timeout_message());
     assert_eq!(write.await.unwrap(), Err(expect));
     assert!(in_flight.reply.is_closed());
-    assert_eq!(node.calls.slots.available_permits(), CALLS_MAX);
+    assert_eq!(node.calls.slots.free(), CALLS_MAX);
 }
 
 #[tokio::test(start_paused = true)]
@@ -289,17 +289,17 @@ async fn large_calls_are_sent_alone_and_oversized_ones_not_at_all() {
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_call_is_not_sent_or_keeps_its_slot_while_in_flight() {
     let mut node = Fixture::new();
-    let sent = [(); CALLS_MAX - 1].map(|()| node.set("sent"));
-    let in_flight = node.batch(&["sent"; CALLS_MAX - 1]).await;
-    let queued = node.set("queued");
+    let sent = [(); 63].map(|()| node.set("x"));
+    let in_flight = node.batch(&["x"; 63]).await;
+    let queued = node.set("x");
     sleep(DELAY_MAX / 5).await;
     sent.iter().chain([&queued]).for_each(JoinHandle::abort);
-    let _later = [node.set("next"), node.set("last")];
-    let _next = node.batch(&["next"]).await;
+    let _later = [node.set("x"), node.set("x")];
+    let _next = node.batch(&["x"]).await;
     sleep(DELAY_MAX * 10).await;
     assert!(node.requests.is_empty());
     drop(in_flight);
-    node.batch(&["last"]).await;
+    node.batch(&["x"]).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -319,4 +319,15 @@ async fn a_stalled_runtime_holds_up_no_call_from_another() {
     node.batch(&["x"]).await.results(200, &[ok(1)]);
     assert_eq!(number(read).await, 1);
     stalled.shutdown_background();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bucket_with_unanswered_calls_leaves_slots_to_others() {
+    let mut node = Fixture::new();
+    let _flood = [(); 2 * CALLS_MAX].map(|()| node.set("x"));
+    let _unanswered = node.batch(&["x"; 64]).await;
+    sleep(DELAY_MAX * 10).await;
+    let quiet = node.start("b", "y", set(1));
+    node.batch(&["y"]).await.results(200, &[ok(1)]);
+    assert_eq!(number(quiet).await, 1);
 }

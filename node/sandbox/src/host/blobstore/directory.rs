@@ -4,6 +4,7 @@
 
 use super::storage::{BlobContent, BlobInfo, BlobName, BlobStorage, BlobUpload};
 use crate::host::mount::HostDir;
+use crate::host::space::{Growth, Metered};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cap_std::fs::{Dir, Metadata, OpenOptions, OpenOptionsExt};
@@ -188,6 +189,10 @@ struct OpenUpload {
 #[async_trait]
 impl BlobUpload for OpenUpload {
     async fn write(&mut self, bytes: Bytes) -> io::Result<()> {
+        let _reserved = match self.upload.store.volume.space() {
+            Some(space) => Some(space.reserve(Growth::new(bytes.len() as u64, 0)).await?),
+            None => None,
+        };
         self.file.write_all(&bytes).await?;
         self.file.flush().await
     }
@@ -217,7 +222,9 @@ impl Directory {
         if self.read_only {
             return Err(ErrorKind::ReadOnlyFilesystem.into());
         }
-        self.volume()?.create_dir_all(self.path.join(UPLOADS))?;
+        let uploads = self.path.join(UPLOADS);
+        let _reserved = self.volume.reserve_path(&uploads)?;
+        self.volume()?.create_dir_all(uploads)?;
         self.root()
     }
 
@@ -227,6 +234,7 @@ impl Directory {
 
     fn create_container(&self, name: &str) -> io::Result<()> {
         let (path, root) = (file_name(name)?, self.writable_root()?);
+        let _reserved = self.volume.reserve_path(&self.path.join(&path))?;
         root.create_dir_all(&path)?;
         sync_parent(&root, &path)
     }
@@ -278,7 +286,7 @@ impl Directory {
     }
 
     fn copy(self: &Arc<Self>, from: &Path, to: &Path) -> io::Result<()> {
-        let mut source = self.open(from)?;
+        let mut source = Metered::file(self.open(from)?, self.volume.space());
         let (upload, mut file) = self.upload()?;
         io::copy(&mut source, &mut file)?;
         upload.commit(to)
@@ -289,6 +297,7 @@ impl Directory {
         let root = self.writable_root()?;
         self.cleaned.call_once(|| remove_abandoned(&root));
         let path = Path::new(UPLOADS).join(format!("{:032x}", rand::random::<u128>()));
+        let _reserved = self.volume.reserve_path(&self.path.join(&path))?;
         let file = root.open_with(&path, OpenOptions::new().write(true).create_new(true))?;
         Ok((
             Upload {

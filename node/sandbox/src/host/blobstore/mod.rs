@@ -17,7 +17,6 @@ use std::io;
 use std::sync::Arc;
 use streams::{Reader, Transfer, Writer};
 use tokio::io::AsyncReadExt;
-use tokio::sync::OwnedSemaphorePermit;
 use wasi::blobstore::types::{ContainerMetadata, ObjectId, ObjectMetadata};
 use wasi::blobstore::{blobstore, container, types};
 use wasmtime::component::{Linker, Resource};
@@ -49,7 +48,7 @@ pub struct Container(String);
 /// A listing in progress.
 pub struct Names {
     rest: Fuse<BoxStream<'static, io::Result<String>>>,
-    _permit: OwnedSemaphorePermit,
+    _permit: storage::OpenPermit,
 }
 
 impl Names {

@@ -4,17 +4,25 @@ use super::directory::Volume;
 use crate::host::mount::HostDir;
 use async_trait::async_trait;
 use bytes::Bytes;
+use euston_shares::{Permit, Pool, Tenant};
 use futures::stream::BoxStream;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::LazyLock;
 use tokio::io::AsyncRead;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Values and listings that a container's guests may have open. Each holds a file descriptor or a buffer; the next one fails.
 const OPEN_MAX: usize = 256;
+
+/// The file descriptors of all stores on volumes.
+static DESCRIPTORS: LazyLock<Pool> =
+    LazyLock::new(|| Pool::new(euston_platform::descriptors::limit() / 16));
+
+pub(super) type OpenPermit = (OwnedSemaphorePermit, Option<Permit>);
 
 /// An object's container and name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -97,6 +105,8 @@ pub trait BlobUpload: Send {
 pub struct Blobstore {
     pub(super) storage: Box<dyn BlobStorage>,
     open: Arc<Semaphore>,
+    /// For its share of [`DESCRIPTORS`].
+    tenant: Option<Tenant>,
 }
 
 impl Blobstore {
@@ -110,6 +120,17 @@ impl Blobstore {
         Self {
             storage: Box::new(storage),
             open: Arc::new(Semaphore::new(OPEN_MAX)),
+            tenant: None,
+        }
+    }
+
+    /// Counts its open files against a tenant's share of the node's.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_tenant(self, tenant: Tenant) -> Self {
+        Self {
+            tenant: Some(tenant),
+            ..self
         }
     }
 
@@ -118,8 +139,32 @@ impl Blobstore {
         &*self.storage
     }
 
-    pub(super) fn permit(&self) -> io::Result<OwnedSemaphorePermit> {
+    pub(super) fn permit(&self) -> io::Result<OpenPermit> {
         let permit = Arc::clone(&self.open).try_acquire_owned();
-        permit.map_err(|_| io::Error::other(format!("more than {OPEN_MAX} values are open")))
+        let permit = permit
+            .map_err(|_| io::Error::other(format!("more than {OPEN_MAX} values are open")))?;
+        let refused = || io::Error::other("the namespace has too many values open on this node");
+        let shared = self
+            .tenant
+            .as_ref()
+            .map(|tenant| DESCRIPTORS.try_acquire(tenant, 1).ok_or_else(refused));
+        Ok((permit, shared.transpose()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stores_of_a_namespace_leave_descriptors_to_others() {
+        let open = |name| {
+            Blobstore::new("/unused".into(), "", true)
+                .for_tenant(Tenant::namespace(name))
+                .permit()
+        };
+        let _held =
+            DESCRIPTORS.try_acquire(&Tenant::namespace("greedy"), DESCRIPTORS.free() * 7 / 8);
+        assert!(open("greedy").is_err() && open("quiet").is_ok());
     }
 }

@@ -12,7 +12,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{AsyncRead, ReadBuf};
-use tokio::sync::OwnedSemaphorePermit;
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
 /// Bytes of one write, which the host buffers until the storage has taken them.
@@ -20,7 +19,7 @@ pub(super) const WRITE_BYTES_MAX: usize = 64 << 10;
 
 /// What an open value holds: one of the store's permits, and the charge for the storage's buffer.
 pub(super) struct Transfer {
-    _permit: OwnedSemaphorePermit,
+    _permit: super::storage::OpenPermit,
     accounts: MemoryAccounts,
     buffer_bytes: u64,
     bytes: u64,

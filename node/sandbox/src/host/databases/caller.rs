@@ -5,10 +5,12 @@ use super::config::Databases;
 use crate::cpu::account::CpuAccount;
 use crate::host::HasGuest;
 use crate::host::services::HostServices;
+use crate::host::space::{Growth, Space};
 use crate::limits::MemoryAccounts;
 use crate::state::Guest;
 use crate::trace::StoreSpan;
-use euston_databases::{Error, Limits, Reservation};
+use euston_databases::{Error, FileWrite, Limits, Reservation};
+use euston_shares::Tenant;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use wasmtime::component::{Accessor, Resource};
@@ -17,14 +19,26 @@ use wasmtime::component::{Accessor, Resource};
 pub(super) struct Caller {
     pub(super) services: Arc<HostServices>,
     pub(super) limits: Arc<dyn Limits>,
+    /// The same value.
+    container: Arc<ContainerLimits>,
 }
 
 impl Caller {
     pub(super) fn of(guest: &mut Guest) -> Self {
+        let container = container_limits(guest);
         Self {
             services: guest.services.clone(),
-            limits: limits_of(guest),
+            limits: container.clone(),
+            container,
         }
+    }
+
+    /// Its limits for a SQLite file in `space`.
+    pub(super) fn limits_in(&self, space: Option<Arc<dyn Space>>) -> Arc<dyn Limits> {
+        Arc::new(ContainerLimits {
+            space,
+            ..ContainerLimits::clone(&self.container)
+        })
     }
 
     pub(super) fn databases(&self) -> Result<&Databases, Error> {
@@ -36,13 +50,20 @@ impl Caller {
 
 /// The guest's accounts, for a client in the host.
 pub(crate) fn limits_of(guest: &mut Guest) -> Arc<dyn Limits> {
+    container_limits(guest)
+}
+
+fn container_limits(guest: &mut Guest) -> Arc<ContainerLimits> {
     Arc::new(ContainerLimits {
+        space: None,
         memory: guest.limits.accounts(),
         cpu: guest.cpu.clone(),
     })
 }
 
+#[derive(Clone)]
 struct ContainerLimits {
+    space: Option<Arc<dyn Space>>,
     memory: MemoryAccounts,
     cpu: Arc<CpuAccount>,
 }
@@ -54,6 +75,21 @@ impl Limits for ContainerLimits {
                 .reserve(bytes)
                 .map_err(|error| error.to_string())?,
         ))
+    }
+
+    fn reserve_disk(&self, write: &FileWrite<'_>) -> Option<Reservation> {
+        let Some(space) = &self.space else {
+            return Some(Box::new(()));
+        };
+        let mut growth = Growth::of_write(write.file, Some(write.offset), write.bytes).ok()?;
+        space.try_reserve(growth).or_else(|| {
+            growth.is_overhead = (write.is_journal)();
+            space.blocking_reserve(growth).ok()
+        })
+    }
+
+    fn tenant(&self) -> Tenant {
+        self.cpu.tenant.clone()
     }
 
     fn charge_cpu(&self, used: Duration) {

@@ -41,8 +41,12 @@ async fn open(caller: Caller, label: &str) -> Result<Connection, v3::Error> {
         let service = services.get(label).ok_or(v3::Error::NoSuchDatabase)?;
         return Ok(pools.sqlite_service(&**service, limits).await?);
     };
+    let (limits, file) = (caller.limits_in(dir.space()), path.clone());
     let location = Location {
-        directory: Box::new(move || Ok(dir.ready()?.to_owned())),
+        directory: Box::new(move || {
+            dir.reserve_path(&file)?;
+            Ok(dir.ready()?.to_owned())
+        }),
         path,
     };
     Ok(pools.sqlite(location, limits).await?)

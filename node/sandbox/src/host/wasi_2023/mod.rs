@@ -5,6 +5,7 @@
 
 mod http;
 
+use super::file_writes::p2::{lower, open_at};
 use super::wasi::HasTable;
 use crate::state::Guest;
 use euston_interfaces::WASI_P2_CANDIDATES;
@@ -135,7 +136,7 @@ fn link_io(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
 }
 
 fn link_files(instance: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
-    use files::{Descriptor, DescriptorFlags, HostDescriptor, OpenFlags, PathFlags};
+    use files::{Descriptor, DescriptorFlags, OpenFlags, PathFlags};
     type Arguments = (
         Resource<Descriptor>,
         PathFlags,
@@ -150,11 +151,7 @@ fn link_files(instance: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> 
             Box::new(async move {
                 // A guest cannot choose the permissions of a new file in any version.
                 let (dir, lookup, path, open, flags, _modes) = arguments;
-                let mut view = store.data_mut().file_view();
-                Ok((match view.open_at(dir, lookup, path, open, flags).await {
-                    Ok(file) => Ok(file),
-                    Err(error) => Err(files::Host::convert_error_code(&mut view, error)?),
-                },))
+                lower(open_at(store.data_mut(), dir, lookup, path, open, flags).await)
             })
         },
     )?;

@@ -1,0 +1,205 @@
+//! WASI 0.2.
+
+use super::{Handle, Target, check_move, check_size, reserve_entry};
+use crate::state::Guest;
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use std::io;
+use wasmtime::component::{LinkerInstance, Resource};
+use wasmtime_wasi::p2::bindings::filesystem::types::{
+    DescriptorFlags, ErrorCode, HostDescriptor, OpenFlags, PathFlags,
+};
+use wasmtime_wasi::p2::{
+    DynOutputStream, FsError, FsResult, OutputStream, Pollable, StreamError, StreamResult,
+};
+
+/// Bytes of one write to a stream.
+const WRITE_BYTES_MAX: usize = 64 << 10;
+
+/// Separates error codes from traps.
+pub(crate) fn lower<T>(result: FsResult<T>) -> wasmtime::Result<(Result<T, ErrorCode>,)> {
+    Ok((match result {
+        Ok(value) => Ok(value),
+        Err(error) => Err(error.downcast()?),
+    },))
+}
+
+pub(crate) fn link(types: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
+    macro_rules! define {
+        ($name:literal, |$guest:ident, $($argument:ident: $type:ty),+| $body:expr) => {
+            types.func_wrap_async(concat!("[method]descriptor.", $name), |mut store, ($($argument,)+): ($($type,)+)| {
+                Box::new(async move {
+                    let $guest = store.data_mut();
+                    lower($body.await)
+                })
+            })?;
+        };
+    }
+    define!("open-at", |guest,
+                        dir: Handle,
+                        lookup: PathFlags,
+                        path: String,
+                        open: OpenFlags,
+                        flags: DescriptorFlags| {
+        open_at(guest, dir, lookup, path, open, flags)
+    });
+    define!(
+        "create-directory-at",
+        |guest, dir: Handle, path: String| async {
+            let _reserved = reserve_entry(guest.target(&dir), &path).await?;
+            guest.file_view().create_directory_at(dir, path).await
+        }
+    );
+    define!("symlink-at", |guest,
+                           dir: Handle,
+                           content: String,
+                           path: String| async {
+        let _reserved = reserve_entry(guest.target(&dir), &path).await?;
+        guest.file_view().symlink_at(dir, content, path).await
+    });
+    define!("link-at", |guest,
+                        from: Handle,
+                        lookup: PathFlags,
+                        old: String,
+                        to: Handle,
+                        new: String| async {
+        check_move(guest.target(&from).as_ref(), guest.target(&to).as_ref())?;
+        let _reserved = reserve_entry(guest.target(&to), &new).await?;
+        guest.file_view().link_at(from, lookup, old, to, new).await
+    });
+    define!("rename-at", |guest,
+                          from: Handle,
+                          old: String,
+                          to: Handle,
+                          new: String| async {
+        check_move(guest.target(&from).as_ref(), guest.target(&to).as_ref())?;
+        guest.file_view().rename_at(from, old, to, new).await
+    });
+    define!("set-size", |guest, file: Handle, size: u64| async {
+        check_size(guest.file_target(&file), size).await?;
+        guest.file_view().set_size(file, size).await
+    });
+    define!("write", |guest,
+                      file: Handle,
+                      bytes: Vec<u8>,
+                      offset: u64| async {
+        let Some(target) = guest.file_target(&file) else {
+            return guest.file_view().write(file, bytes, offset).await;
+        };
+        let length = bytes.len() as u64;
+        target.write(Some(offset), bytes.into()).await?;
+        Ok(length)
+    });
+    types.func_wrap(
+        "[method]descriptor.write-via-stream",
+        |mut store, (file, offset): (Handle, u64)| {
+            lower(stream(store.data_mut(), file, Some(offset)))
+        },
+    )?;
+    types.func_wrap(
+        "[method]descriptor.append-via-stream",
+        |mut store, (file,): (Handle,)| lower(stream(store.data_mut(), file, None)),
+    )
+}
+
+pub(crate) async fn open_at(
+    guest: &mut Guest,
+    dir: Handle,
+    lookup: PathFlags,
+    path: String,
+    open: OpenFlags,
+    flags: DescriptorFlags,
+) -> FsResult<Handle> {
+    let target = guest.target(&dir);
+    let created_in = target.clone().filter(|_| open.contains(OpenFlags::CREATE));
+    let _reserved = reserve_entry(created_in, &path).await?;
+    let handle = guest
+        .file_view()
+        .open_at(dir, lookup, path, open, flags)
+        .await?;
+    guest.note_opened(target, &handle);
+    Ok(handle)
+}
+
+fn stream(
+    guest: &mut Guest,
+    file: Handle,
+    offset: Option<u64>,
+) -> FsResult<Resource<DynOutputStream>> {
+    match (guest.file_target(&file), offset) {
+        (Some(target), _) => {
+            let state = State::Ready;
+            let stream: DynOutputStream = Box::new(FileStream {
+                target,
+                offset,
+                state,
+            });
+            guest.table.push(stream).map_err(FsError::trap)
+        }
+        (None, Some(offset)) => guest.file_view().write_via_stream(file, offset),
+        (None, None) => guest.file_view().append_via_stream(file),
+    }
+}
+
+struct FileStream {
+    target: Target,
+    /// Of the next write; `None` appends.
+    offset: Option<u64>,
+    state: State,
+}
+
+enum State {
+    Ready,
+    Writing(BoxFuture<'static, io::Result<()>>),
+    /// With the error, until it has been reported.
+    Failed(Option<io::Error>),
+}
+
+impl FileStream {
+    fn end_write(&mut self, result: io::Result<()>) {
+        self.state = result.map_or_else(|error| State::Failed(Some(error)), |()| State::Ready);
+    }
+}
+
+#[async_trait]
+impl Pollable for FileStream {
+    async fn ready(&mut self) {
+        if let State::Writing(write) = &mut self.state {
+            let result = write.await;
+            self.end_write(result);
+        }
+    }
+}
+
+#[async_trait]
+impl OutputStream for FileStream {
+    fn check_write(&mut self) -> StreamResult<usize> {
+        match &mut self.state {
+            State::Ready => Ok(WRITE_BYTES_MAX),
+            State::Writing(_) => Ok(0),
+            State::Failed(error) => Err(match error.take() {
+                Some(error) => StreamError::LastOperationFailed(error.into()),
+                None => StreamError::Closed,
+            }),
+        }
+    }
+
+    fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
+        if self.check_write()? == 0 {
+            return Err(StreamError::trap("check-write did not permit this write"));
+        }
+        let next = self.offset.map(|at| at.saturating_add(bytes.len() as u64));
+        let offset = std::mem::replace(&mut self.offset, next);
+        self.state = State::Writing(self.target.write(offset, bytes));
+        Ok(())
+    }
+
+    fn flush(&mut self) -> StreamResult<()> {
+        self.check_write().map(drop)
+    }
+
+    async fn cancel(&mut self) {
+        self.ready().await;
+    }
+}
