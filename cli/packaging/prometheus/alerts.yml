@@ -36,6 +36,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Server {{ $labels.instance }} reports a member with a full disk."
+      - alert: EustonDataDiskFull
+        expr: euston_data_log_free_bytes == 0 and euston_data_log_has_leader == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Server {{ $labels.instance }} has no disk space for data, so no database or Broker can grow."
       - alert: EustonStoreQuotaExceeded
         expr: euston_store_quota_alarm == 1
         labels: {severity: critical}
@@ -115,12 +121,26 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.workload_kind }} {{ $labels.namespace }}/{{ $labels.workload }} keeps trapping."
+      - alert: EustonWorkloadReplicaEjected
+        expr: sum by (namespace, workload_kind, workload) (rate(euston_workload_outlier_failures_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.workload_kind }} {{ $labels.namespace }}/{{ $labels.workload }} has a replica that keeps failing, and traffic avoids it."
       - alert: EustonWorkloadQueueing
         expr: sum by (namespace, workload_kind, workload) (euston_workload_queued_requests) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.workload_kind }} {{ $labels.namespace }}/{{ $labels.workload }} has had queued requests for 10 minutes."
+      - alert: EustonVolumeNearlyFull
+        expr: |
+          kubelet_volume_stats_available_bytes < kubelet_volume_stats_used_bytes / 9
+          or kubelet_volume_stats_inodes_free < kubelet_volume_stats_inodes_used / 9
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} on {{ $labels.instance }} is more than 90% full."
   # Only the leader has these series. Without `instance`, an alert continues through a leader change.
   - name: euston-events
     rules:

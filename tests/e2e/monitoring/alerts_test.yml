@@ -154,6 +154,14 @@ tests:
         exp_samples: [{labels: '{workload="bad"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'euston_workload_outlier_failures_total{workload="bad"}', values: 0+1x60}
+      - {series: 'euston_workload_outlier_failures_total{workload="good"}', values: 3x60}
+    promql_expr_test:
+      - expr: count by (workload) (ALERTS{alertname="EustonWorkloadReplicaEjected", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{workload="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'euston_workload_queued_requests{workload="bad"}', values: 2x60}
       - {series: 'euston_workload_queued_requests{workload="good"}', values: 0x57 9x3}
     promql_expr_test:
@@ -184,3 +192,25 @@ tests:
       - expr: count by (broker) (ALERTS{alertname="EustonBrokerNearlyFull", alertstate="firing"})
         eval_time: 1h
         exp_samples: [{labels: '{broker="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'euston_data_log_free_bytes{instance="bad"}', values: 0x60}
+      - {series: 'euston_data_log_has_leader{instance="bad"}', values: 1x60}
+      - {series: 'euston_data_log_free_bytes{instance="good"}', values: 5x60}
+      - {series: 'euston_data_log_has_leader{instance="good"}', values: 1x60}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="EustonDataDiskFull", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'kubelet_volume_stats_available_bytes{instance="bad"}', values: 9x60}
+      - {series: 'kubelet_volume_stats_used_bytes{instance="bad"}', values: 91x60}
+      - {series: 'kubelet_volume_stats_available_bytes{instance="good"}', values: 11x60}
+      - {series: 'kubelet_volume_stats_used_bytes{instance="good"}', values: 89x60}
+      - {series: 'kubelet_volume_stats_inodes_free{instance="files"}', values: 0x60}
+      - {series: 'kubelet_volume_stats_inodes_used{instance="files"}', values: 50x60}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="EustonVolumeNearlyFull", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{instance="bad"}', value: 1}, {labels: '{instance="files"}', value: 1}]

@@ -28,6 +28,14 @@ metadata: {name: web}
 spec: {broker: default, subscriber: {uri: 'http://web'}}
 ";
 
+/// A claim that is bound without a pod.
+const CLAIM: &str = "
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data, annotations: {volume.kubernetes.io/selected-node: s1}}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+";
+
 fn shipped(name: &str) -> String {
     std::fs::read_to_string(in_repository("cli/packaging/prometheus").join(name)).unwrap()
 }
@@ -107,6 +115,7 @@ async fn prometheus_scrapes_every_metric_of_the_rules_with_the_shipped_role() {
     let Some(site) = Site::start(2, CONFIG).await else {
         return;
     };
+    site.kubectl(1, "apply -f -", CLAIM).unwrap();
     let listen = &format!("{}:9090", site.address(1));
     let _prometheus = start(&site, Command::new(prometheus), listen).await;
     site.deploy(&["web"]).await;
