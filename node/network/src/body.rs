@@ -37,6 +37,21 @@ pub fn plain(status: StatusCode, text: &str) -> Response<Body> {
     response
 }
 
+/// The response to a request that is refused for lack of capacity.
+pub(crate) fn shed(text: &str) -> Response<Body> {
+    let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, text);
+    response
+        .headers_mut()
+        .insert(header::RETRY_AFTER, header::HeaderValue::from_static("1"));
+    response
+}
+
+/// Whether a response reports overload. A guest can send one too, so this does not prove that nothing ran.
+pub(crate) fn is_shed(response: &Response<Body>) -> bool {
+    response.status() == StatusCode::SERVICE_UNAVAILABLE
+        && response.headers().contains_key(header::RETRY_AFTER)
+}
+
 /// Wraps a body so that `held` lives until the body is dropped.
 pub(crate) fn holding(body: Body, held: impl Send + Unpin + 'static) -> Body {
     Holding { body, _held: held }.boxed_unsync()

@@ -2,7 +2,7 @@
 
 use crate::body::Body;
 use crate::error::SendError;
-use crate::extensions::{Admitted, sender};
+use crate::extensions::{Admitted, sender, tenant};
 use crate::netpolicy::{Flow, NetPolicies, Peer, Protocol, guarded, unless_revoked};
 use crate::outside::{EgressClient, Limits};
 use crate::policy;
@@ -98,11 +98,15 @@ impl Egress {
         }
         // No policy allows the name, but some of its addresses may be allowed. Pin the request to
         // one of them, so that it cannot use a pooled connection to another.
-        let looked_up = tokio::time::timeout(limits.connect, tokio::net::lookup_host((bare, port)));
+        let tenant = tenant(&request);
+        let looked_up =
+            tokio::time::timeout(limits.connect, self.client.host.lookup(&tenant, bare, port));
         let addresses: Vec<SocketAddr> = match looked_up.await {
-            Ok(Ok(addresses)) => addresses.collect(),
-            Ok(Err(_)) => return Err(SendError::NoSuchName(name)),
-            Err(_) => {
+            Ok(Ok(addresses)) => addresses,
+            Ok(Err(error)) if error.kind() != std::io::ErrorKind::TimedOut => {
+                return Err(SendError::NoSuchName(name));
+            }
+            Ok(Err(_)) | Err(_) => {
                 return Err(SendError::Timeout {
                     what: "looking up a name",
                     after: limits.connect,

@@ -6,6 +6,7 @@
 use crate::body::Body;
 use crate::netpolicy::{Flow, Peer};
 use crate::standby::SetKey;
+use euston_shares::Tenant;
 use http::Request;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -53,4 +54,17 @@ pub(crate) fn sender(request: &Request<Body>) -> Peer {
     let unknown = || Peer::Address(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
     let from = request.extensions().get::<Sender>();
     from.map_or_else(unknown, |from| from.0.clone())
+}
+
+/// The Service of a request that leaves this node.
+#[derive(Debug, Clone)]
+pub(crate) struct Destination(pub(crate) Tenant);
+
+/// The holder of the shares that a request uses when it leaves this node.
+pub(crate) fn tenant(request: &Request<Body>) -> Tenant {
+    let from = sender(request);
+    from.tenant_or(|| match request.extensions().get() {
+        Some(Destination(service)) => service.clone(),
+        None => from.tenant(),
+    })
 }

@@ -21,6 +21,7 @@
 //! | `table` | [`ServiceTable`]: Services and endpoints, with one writer and lock-free readers. [`names`] resolves host names in it |
 //! | `handler`, `standby`, `socket_table`, `topology` | Tables of HTTP handlers, warm standbys, sockets and nodes |
 //! | `listeners`, `migration` | The sockets and pods that pass from one process of the node to the next |
+//! | `host` | Shares of the host's file descriptors and resolver |
 //! | [`netpolicy`], [`policy`] | Evaluate NetworkPolicies, and the rules for external addresses |
 //!
 //! This crate does not depend on wasmtime, the cluster's TLS certificates or the API client. The
@@ -40,6 +41,7 @@ mod extensions;
 mod framing;
 mod gateway;
 mod handler;
+mod host;
 mod hostname;
 mod identify;
 mod ipam;
@@ -66,6 +68,8 @@ pub mod traffic;
 pub mod tunnel;
 mod workload;
 
+#[doc(hidden)]
+pub use activator::CPU_BOUND;
 pub use body::{Body, BoxError, empty, full, plain};
 pub use broker::{BrokerIngress, EventSender};
 pub use caller::{Caller, SendOptions};

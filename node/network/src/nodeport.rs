@@ -4,16 +4,20 @@
 //! removing an endpoint loses no connection and no request. Guests that listen on sockets get the
 //! connection itself.
 
-use crate::body::{Body, plain};
+use crate::body::{Body, holding, plain};
 use crate::identify;
 use crate::listeners::SocketKey;
 use crate::message::normalize_response;
 use crate::podnet::PodNet;
-use crate::server::{self, ConnectionLimit, TimeoutStream, closing, failure, with_read_timeout};
+use crate::server::{
+    self, ConnectionLimit, Slot, TimeoutStream, closing, failure, with_read_timeout,
+};
 use crate::socket_table::carry;
 use crate::table::{Service, Use};
 use ahash::{AHashMap, AHashSet};
 use euston_platform::descriptors::{self, Class};
+use euston_shares::{Permit, Tenant};
+use futures::future::Abortable;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -39,8 +43,8 @@ const DRAIN_MAX: Duration = Duration::from_secs(30);
 pub struct NodePortsConfig {
     /// The node's own addresses.
     pub addresses: Vec<IpAddr>,
-    /// Connections of all node ports together. When they are all in use, new ones wait in the
-    /// kernel's backlog until one ends.
+    /// Connections of all node ports together. When a Service has used its share, new ones replace
+    /// its idle ones, or wait in the kernel's backlog.
     pub connections_max: usize,
     /// Ports to skip, because the gateway serves them.
     pub not: Vec<u16>,
@@ -82,7 +86,7 @@ impl NodePorts {
         net.gateway_ports().open(&config.not);
         let (shutdown, connections) = (CancellationToken::new(), TaskTracker::new());
         let supervisor = Supervisor {
-            limit: ConnectionLimit::new(config.connections_max),
+            limit: ConnectionLimit::new(config.connections_max, net.host()),
             config,
             net,
             events,
@@ -134,7 +138,7 @@ struct Supervisor {
     config: NodePortsConfig,
     net: Arc<PodNet>,
     events: mpsc::Sender<NodePortEvent>,
-    limit: ConnectionLimit,
+    limit: Arc<ConnectionLimit>,
     open: AHashMap<Port, CancellationToken>,
     attempts: watch::Sender<Attempts>,
     connections: TaskTracker,
@@ -222,11 +226,13 @@ impl Supervisor {
 
     async fn listen(&self, (at, purpose): Port, close: CancellationToken) -> io::Result<()> {
         let net = self.net.clone();
+        let permit = net.host().socket(&tenant(&net, (at, purpose)))?;
         if purpose == Use::Datagrams {
             let socket = net.listeners().udp(at).await?;
             self.admit(&socket, (at, purpose))?;
             let serving = net.sockets().clone().serve_datagrams(socket, at);
             self.connections.spawn(async move {
+                let _permit = permit;
                 tokio::select! {
                     () = net.listeners().serve(serving) => {}
                     () = close.cancelled() => {}
@@ -239,6 +245,7 @@ impl Supervisor {
         self.admit(&listener, (at, purpose))?;
         self.connections.spawn(accept_loop(
             listener,
+            permit,
             port,
             self.limit.clone(),
             close,
@@ -250,6 +257,24 @@ impl Supervisor {
     fn admit(&self, socket: &impl AsRawFd, port: Port) -> io::Result<()> {
         let admitted = descriptors::admit(socket, Class::Application);
         admitted.inspect_err(|_| self.net.listeners().close(key(port)))
+    }
+}
+
+/// The holder of the shares that a port and its clients use.
+fn tenant(net: &PodNet, (at, purpose): Port) -> Tenant {
+    let Some((service, _)) = net.table().at(at, purpose) else {
+        return Tenant::namespace("closed ports");
+    };
+    // Apart from the namespace, so that a busy Service still passes its load balancer's checks.
+    if purpose == Use::Health {
+        return Tenant::application("health checks", service.id());
+    }
+    match service.endpoints().any(None) {
+        // The Service of a pod's host ports has no namespace.
+        Some(pod) if service.def.namespace.is_empty() => {
+            net.policies().peer(pod.addr.ip()).tenant()
+        }
+        _ => service.tenant(),
     }
 }
 
@@ -268,23 +293,27 @@ struct ListeningPort {
 
 async fn accept_loop(
     listener: TcpListener,
+    _permit: Permit,
     port: ListeningPort,
-    limit: ConnectionLimit,
+    limit: Arc<ConnectionLimit>,
     close: CancellationToken,
     connections: TaskTracker,
 ) {
     let accept = async {
         loop {
-            let (stream, peer, permit) = limit.accept(&listener).await;
+            let (stream, peer) = server::accept(&listener).await;
+            let (slot, evicted) = limit
+                .admit(Some(tenant(&port.net, (port.at, port.purpose))))
+                .await;
             // Polling a token locks it, so each connection has its own.
             let (port, close) = (port.clone(), close.child_token());
-            connections.spawn(async move {
+            let serving = async move {
                 match port.purpose {
                     Use::Health => serve_health(stream, port.at, port.net, close).await,
-                    _ => serve(stream, peer, port.at, port.net, close).await,
+                    _ => serve(stream, peer, port.at, port.net, close, slot).await,
                 }
-                drop(permit);
-            });
+            };
+            connections.spawn(Abortable::new(serving, evicted));
         }
     };
     tokio::select! {
@@ -299,11 +328,14 @@ async fn serve(
     at: SocketAddr,
     net: Arc<PodNet>,
     close: CancellationToken,
+    slot: Arc<Slot>,
 ) {
     // Responses are written whole; waiting to coalesce them only adds latency.
     let _ = stream.set_nodelay(true);
     let client = peer.ip().to_canonical();
     let from = SocketAddr::new(client, peer.port());
+    // Only the guest knows when a connection of its own protocol is idle.
+    let busy = slot.busy();
     if let Some(guest) = net.sockets().connect_node_port(at, from).await {
         // Close denied connections without a response: the protocol is unknown.
         let Ok((guest, _load)) = guest else {
@@ -319,13 +351,14 @@ async fn serve(
         let _ = tokio::time::timeout(DRAIN_MAX, carried).await;
         return;
     }
+    drop(busy);
     let Ok(forwarded_for) = HeaderValue::try_from(client.to_string()) else {
         return;
     };
     // Requests update only this reference count, which no other connection shares.
     let connection = Arc::new((net, forwarded_for));
     let service = service_fn(move |request: Request<Incoming>| {
-        let connection = connection.clone();
+        let (connection, busy) = (connection.clone(), slot.busy());
         async move {
             let (net, forwarded_for) = &*connection;
             let service = || Some(net.table().at(at, Use::Connections)?.0);
@@ -346,6 +379,7 @@ async fn serve(
                 }
                 Err(response) => response,
             };
+            let response = response.map(|body| holding(body, busy));
             let is_last = chunked || server::is_last(net.listeners(), version, &response);
             Ok::<_, Infallible>(if is_last { closing(response) } else { response })
         }

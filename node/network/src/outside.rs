@@ -1,5 +1,6 @@
 //! Requests that leave the cluster: a pooled HTTP client on the host's own network.
 
+mod account;
 mod connector;
 mod endpoints;
 mod pinned;
@@ -11,10 +12,13 @@ pub use trust::{PodRoots, TlsSetupError};
 use crate::body::Body;
 use crate::error::SendError;
 use crate::error::chain;
+use crate::extensions::tenant;
+use crate::host::Host;
 use crate::message::{RESPONSE_HEAD_BYTES_MAX, nominate_te};
 use crate::policy;
 use crate::policy::GatewayPorts;
 use crate::protocol::BackendProtocol;
+use account::{Account, Counting};
 use bytes::Bytes;
 use endpoints::EndpointClients;
 use euston_platform::descriptors::{self, Class};
@@ -25,13 +29,14 @@ use http_body_util::BodyExt;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::Connect;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::connect::dns::{GaiResolver, Name};
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use proxy::Proxies;
 use rustls::ClientConfig;
 use std::fmt;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -85,14 +90,17 @@ pub struct EgressClient {
     shared: PodTls,
     gates: GatewayPorts,
     proxies: Proxies,
+    pub(crate) host: Arc<Host>,
 }
 
+type Pooled<C> = Client<Counting<HttpsConnector<C>>, Body>;
+
 struct Clients {
-    policed: Client<HttpsConnector<Policed>, Body>,
-    policed_h2c: Client<HttpsConnector<Policed>, Body>,
-    proxied: Client<HttpsConnector<Proxies>, Body>,
+    policed: Pooled<Policed>,
+    policed_h2c: Pooled<Policed>,
+    proxied: Pooled<Proxies>,
     trusted: EndpointClients,
-    pinned: Client<HttpsConnector<pinned::Pinned>, Body>,
+    pinned: Pooled<pinned::Pinned>,
 }
 
 impl EgressClient {
@@ -104,6 +112,7 @@ impl EgressClient {
             shared: PodTls::new(&roots, None),
             roots,
             gates: GatewayPorts::default(),
+            host: Arc::default(),
             proxies: Proxies(Arc::new(Matcher::from_env())),
         }
     }
@@ -115,6 +124,13 @@ impl EgressClient {
 
     pub(crate) fn pod_tls(&self, roots: PodRoots) -> PodTls {
         PodTls::new(&self.roots, Some(roots))
+    }
+
+    fn account(&self, request: &Request<Body>) -> Account {
+        Account {
+            host: self.host.clone(),
+            tenant: tenant(request),
+        }
     }
 
     async fn clients(&self, request: &mut Request<Body>) -> Result<Arc<Clients>, SendError> {
@@ -161,6 +177,7 @@ impl EgressClient {
             });
         }
         let clients = self.clients(&mut request).await?;
+        let account = self.account(&request);
         let response = match self.proxies.prepare(&mut request) {
             true => clients.proxied.request(plain_version(request)),
             false if is_h2c(&request) => {
@@ -170,10 +187,10 @@ impl EgressClient {
             }
             false => clients.policed.request(plain_version(request)),
         };
-        exchange(response, to, limits).await
+        exchange(account, response, limits, |error| classify(error, to)).await
     }
 
-    /// Sends a request to the endpoint of a Service, wherever that is.
+    /// Sends a request to the endpoint of a Service, wherever that is. `Refused` means that there was no connection.
     pub(crate) async fn send_trusted(
         &self,
         addr: SocketAddr,
@@ -182,7 +199,18 @@ impl EgressClient {
     ) -> Result<Response<Body>, SendError> {
         let to = addr.to_string();
         let clients = self.clients(&mut request).await?;
-        exchange(clients.trusted.request(addr, request)?, to, limits).await
+        let account = self.account(&request);
+        let response = clients.trusted.request(addr, request)?;
+        exchange(account, response, limits, |error| {
+            match is_unreachable(error) {
+                true => SendError::Refused {
+                    to,
+                    why: chain(error),
+                },
+                false => classify(error, to),
+            }
+        })
+        .await
     }
 }
 
@@ -194,19 +222,32 @@ pub(crate) struct Limits {
 }
 
 async fn exchange(
+    account: Account,
     response: hyper_util::client::legacy::ResponseFuture,
-    to: String,
     limits: Limits,
+    classify: impl FnOnce(&hyper_util::client::legacy::Error) -> SendError,
 ) -> Result<Response<Body>, SendError> {
     let after = limits.connect.saturating_add(limits.first_byte);
-    match tokio::time::timeout(after, response).await {
+    match tokio::time::timeout(after, account.scope(response)).await {
         Err(_) => Err(SendError::Timeout {
             what: "the response from an external host",
             after,
         }),
-        Ok(Err(error)) => Err(classify(&error, to)),
+        Ok(Err(error)) => Err(classify(&error)),
         Ok(Ok(response)) => Ok(response.map(|body| body.map_err(Into::into).boxed_unsync())),
     }
+}
+
+fn is_unreachable(error: &hyper_util::client::legacy::Error) -> bool {
+    let causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
+    let mut kinds = causes.filter_map(|cause| cause.downcast_ref().map(std::io::Error::kind));
+    error.is_connect()
+        && kinds.any(|kind| {
+            matches!(
+                kind,
+                ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable
+            )
+        })
 }
 
 fn classify(error: &hyper_util::client::legacy::Error, to: String) -> SendError {
@@ -228,7 +269,7 @@ fn classify(error: &hyper_util::client::legacy::Error, to: String) -> SendError 
             return SendError::NoSuchName(unknown.0.clone());
         }
         if let Some(io) = current.downcast_ref::<std::io::Error>() {
-            if io.kind() == std::io::ErrorKind::ConnectionRefused {
+            if io.kind() == ErrorKind::ConnectionRefused {
                 return SendError::Refused {
                     to,
                     why: "nothing is listening on that port".into(),
@@ -295,8 +336,11 @@ pub(crate) fn redirect(
     Ok(request)
 }
 
-fn pooled<C: Connect + Clone>(connector: C) -> Client<C, Body> {
-    pool(false).build(connector)
+fn pooled<C>(connector: C) -> Client<Counting<C>, Body>
+where
+    Counting<C>: Connect + Clone,
+{
+    pool(false).build(Counting(connector))
 }
 
 fn pool(h2c: bool) -> Builder {
@@ -313,7 +357,7 @@ fn pool(h2c: bool) -> Builder {
 
 impl Clients {
     fn new(tls: &ClientConfig, gates: &GatewayPorts, proxies: &Proxies) -> Self {
-        let mut policed = HttpConnector::new_with_resolver(PolicedResolver(GaiResolver::new()));
+        let mut policed = HttpConnector::new_with_resolver(PolicedResolver);
         policed.enforce_http(false);
         policed.set_nodelay(true);
         policed.set_connect_timeout(Some(CONNECT_TIMEOUT));
@@ -327,7 +371,7 @@ impl Clients {
         let policed = https().wrap_connector(Policed(policed, gates.clone()));
         Self {
             trusted: EndpointClients::new(tls.clone()),
-            policed_h2c: pool(true).build(policed.clone()),
+            policed_h2c: pool(true).build(Counting(policed.clone())),
             policed: pooled(policed),
             proxied: pooled(https().wrap_connector(proxies.clone())),
             pinned: pinned::client(tls, gates, proxies),
@@ -340,26 +384,27 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Removes denied addresses after resolving, which catches a name that points to 127.0.0.1.
 #[derive(Clone)]
-struct PolicedResolver(GaiResolver);
+struct PolicedResolver;
 
 impl Service<Name> for PolicedResolver {
     type Response = std::vec::IntoIter<SocketAddr>;
     type Error = std::io::Error;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.0.poll_ready(cx)
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, name: Name) -> Self::Future {
         let text = name.as_str().to_owned();
-        let lookup = self.0.call(name);
         Box::pin(async move {
+            let lookup = account::begin_lookup(&text).await?;
             let found = lookup
                 .await
                 .map_err(|_| std::io::Error::other(UnknownName(text)))?;
             let mut denied = None;
             let allowed: Vec<SocketAddr> = found
+                .into_iter()
                 .filter(|addr| match policy::outside(addr.ip()) {
                     Ok(()) => true,
                     Err(why) => {

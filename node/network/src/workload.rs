@@ -14,7 +14,7 @@ pub(crate) static HASHER: LazyLock<ahash::RandomState> = LazyLock::new(ahash::Ra
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Workload {
     /// `NAMESPACE/KIND/NAME`, in one allocation because every pod has a copy.
-    text: Arc<str>,
+    pub(crate) text: Arc<str>,
     /// Identifies its series.
     pub(crate) key: u64,
 }

@@ -625,3 +625,149 @@ async fn node_ports_open_serve_and_close_with_their_services() {
     node_ports.shutdown(Duration::from_secs(10)).await;
     assert!(tokio::net::TcpStream::connect(to).await.is_err());
 }
+
+/// Responds with a status: 200 after 50 ms, others at once, and 0 never.
+struct Replica {
+    status: AtomicUsize,
+    handled: AtomicUsize,
+}
+
+#[async_trait]
+impl HttpHandler for Replica {
+    async fn handle(&self, _: Request<Body>) -> Result<Response<Body>, Undelivered> {
+        self.handled.fetch_add(1, Ordering::SeqCst);
+        let status = self.status.load(Ordering::SeqCst) as u16;
+        match status {
+            0 => std::future::pending().await,
+            200 => tokio::time::sleep(Duration::from_millis(50)).await,
+            _ => {}
+        }
+        Ok(Response::builder()
+            .status(status)
+            .header("retry-after", 1)
+            .body(full(""))
+            .unwrap())
+    }
+}
+
+fn replicas(statuses: [usize; 3]) -> (Arc<PodNet>, [Arc<Replica>; 3]) {
+    let (net, pods) = (net(), ["10.128.0.2", "10.128.0.3", "10.128.0.4"]);
+    service(
+        &net,
+        json!({"clusterIP": "10.96.0.7", "ports": [{"port": 80}]}),
+    );
+    endpoints(&net, &pods.map(|pod| (pod, "n1")));
+    let replicas = statuses.map(|status| {
+        Arc::new(Replica {
+            status: status.into(),
+            handled: 0.into(),
+        })
+    });
+    for (pod, replica) in pods.into_iter().zip(&replicas) {
+        net.listen(ip(pod), 8080, replica.clone()).unwrap();
+    }
+    (net, replicas)
+}
+
+/// How many of 1,600 requests each replica gets from clients that wait a second.
+async fn distribution(net: &PodNet, replicas: &[Arc<Replica>; 3], clients: usize) -> [usize; 3] {
+    let client = async |_| {
+        for _ in 0..1600 / clients {
+            let _ = tokio::time::timeout(Duration::from_secs(1), ask(net, "http://web/")).await;
+        }
+    };
+    futures::future::join_all((0..clients).map(client)).await;
+    replicas
+        .each_ref()
+        .map(|replica| replica.handled.swap(0, Ordering::SeqCst))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_fails_sheds_or_hangs_is_avoided_until_it_recovers() {
+    for (status, clients) in [(500, 16), (500, 1), (503, 16), (0, 16), (0, 1)] {
+        let (net, replicas) = replicas([status, 200, 200]);
+        let [bad, one, other] = distribution(&net, &replicas, clients).await;
+        assert!(
+            bad < 32 && one.abs_diff(other) < 200,
+            "{status}, {clients} clients: {bad}, {one}, {other}"
+        );
+        assert!(
+            net.traffic_totals()
+                .workloads
+                .values()
+                .any(|counts| counts.outlier_failures > 0)
+        );
+        replicas[0].status.store(200, Ordering::SeqCst);
+        let [recovered, ..] = distribution(&net, &replicas, 1).await;
+        assert!(recovered > 400, "{status}: {recovered}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_replica_that_is_worse_than_another_is_avoided() {
+    for (statuses, expect) in [
+        ([500, 500, 500], [true; 3]),
+        ([503, 503, 503], [true; 3]),
+        ([500, 503, 503], [false, true, true]),
+        ([500, 500, 200], [false, false, true]),
+    ] {
+        // The first replica fails before the others.
+        let (net, replicas) = replicas([statuses[0], 200, 200]);
+        distribution(&net, &replicas, 16).await;
+        for (replica, status) in replicas.iter().zip(statuses) {
+            replica.status.store(status, Ordering::SeqCst);
+        }
+        let counts = distribution(&net, &replicas, 16).await;
+        assert_eq!(
+            counts.map(|count| count > 32),
+            expect,
+            "{statuses:?}: {counts:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_request_that_an_external_endpoint_refuses_goes_to_another() {
+    let net = net();
+    let listener = tokio::net::TcpListener::bind("127.80.0.2:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let echo =
+                hyper::service::service_fn(async |request: Request<hyper::body::Incoming>| {
+                    std::io::Result::Ok(Response::new(request.into_body()))
+                });
+            tokio::spawn(
+                hyper::server::conn::http1::Builder::new()
+                    .serve_connection(hyper_util::rt::TokioIo::new(stream), echo),
+            );
+        }
+    });
+    // Bound, but not listening.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed
+        .bind(SocketAddr::new(ip("127.80.0.3"), port))
+        .unwrap();
+    service(
+        &net,
+        json!({"clusterIP": "10.96.0.7", "ports": [{"port": 80}]}),
+    );
+    let publish = |addresses: &[&str]| {
+        let endpoints = Value::from_iter(addresses.iter().map(|ip| json!({"addresses": [ip]})));
+        let slice = json!({
+            "metadata": {"namespace": "shop", "name": "web-1", "labels": {"kubernetes.io/service-name": "web"}},
+            "addressType": "IPv4", "endpoints": endpoints, "ports": [{"port": port}],
+        });
+        net.table()
+            .apply_slice(&serde_json::from_value(slice).unwrap());
+    };
+    publish(&["127.80.0.2", "127.80.0.3"]);
+    for _ in 0..20 {
+        assert_eq!(get(&net, "http://web/").await.unwrap(), "hi");
+    }
+    publish(&["127.80.0.3"]);
+    assert!(matches!(
+        get(&net, "http://web/").await,
+        Err(SendError::Refused { .. })
+    ));
+}

@@ -66,6 +66,11 @@ impl HttpHandler for Pod {
                 produced.fetch_add(1000, SeqCst);
                 Ok(Frame::data(vec![7; 1000].into()))
             })),
+            "/events" => frames(stream::pending()),
+            "/download" => {
+                let data = Bytes::from_static(&[7; 64 << 10]);
+                frames(stream::repeat_with(move || Ok(Frame::data(data.clone()))))
+            }
             "/broken" => frames(stream::iter([
                 Ok(Frame::data("half".into())),
                 Err("failed".into()),
@@ -520,18 +525,18 @@ async fn a_node_of_an_earlier_release_gets_http2_until_it_is_upgraded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_beyond_the_limits_of_a_link_use_http2() {
+async fn a_full_link_is_followed_by_another_and_a_large_head_uses_http2() {
     let (tunnel, agent, _) = start();
     let calls = join_all((0..1030).map(|_| call(&tunnel, "POST /slow"))).await;
     assert!(calls.iter().all(|body| body == "late"));
-    assert_eq!(agent.posts.load(SeqCst), 6);
+    assert_eq!(agent.upgrades.load(SeqCst), 2);
     let pieces = ["a", "b", "c"].map(|piece| Ok(Frame::data(piece.into())));
     let mut large = request("POST /", frames(stream::iter(pieces)));
     large
         .headers_mut()
         .insert("x-large", "a".repeat(90_000).try_into().unwrap());
     assert_eq!(outcome(&tunnel, large).await, "abc");
-    assert_eq!(agent.posts.load(SeqCst), 7);
+    assert_eq!(agent.posts.load(SeqCst), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -569,4 +574,116 @@ async fn a_node_that_stops_completes_accepted_requests_and_refuses_those_in_flig
     assert_eq!([accepted, crossing], ["late", "retry abc"]);
     sleep(SECOND / 10).await;
     assert!(agent.links.lock()[0].is_finished());
+}
+
+fn from_namespace(namespace: &str, line: &str, body: Body) -> Request<Body> {
+    let pod = PodIdentity::new(
+        (namespace, "client"),
+        [10, 128, 0, 2].into(),
+        &BTreeMap::new(),
+        Vec::new(),
+    );
+    let mut request = request(line, body);
+    sent_by(&mut request, Peer::Pod(Arc::new(pod)));
+    request
+}
+
+async fn assert_another_namespace_is_served(tunnel: &Tunnel) {
+    let body = "x".repeat(300_000);
+    assert!(
+        outcome(
+            tunnel,
+            from_namespace("quiet", "POST /", full(body.clone()))
+        )
+        .await
+            == body
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_application_gets_only_its_share_of_streams_and_unread_responses() {
+    for (line, is_old, expect) in [
+        ("GET /events", false, 16_384..26_000),
+        ("GET /download", false, 2_024..3_000),
+        ("GET /events", true, 750..751),
+    ] {
+        let (tunnel, agent, _) = start();
+        agent.is_old.store(is_old, SeqCst);
+        let open = async || {
+            tunnel
+                .send(POD, from_namespace("greedy", line, empty()))
+                .await
+                .unwrap()
+        };
+        let mut held = Vec::new();
+        while held.len() < expect.end && open().await.status() == 200 {
+            let responses = join_all((0..30).map(|_| open())).await;
+            held.extend(
+                responses
+                    .into_iter()
+                    .filter(|response| response.status() == 200),
+            );
+        }
+        assert!(expect.contains(&held.len()), "{line}: {}", held.len());
+        assert!(open().await.headers().contains_key("retry-after"));
+        assert_another_namespace_is_served(&tunnel).await;
+        drop(held);
+        assert_eq!(open().await.status(), 200, "{line}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn bodies_that_arrive_beyond_the_share_of_unread_bytes_are_interrupted() {
+    let (tunnel, ..) = start();
+    let mut echoes = Vec::new();
+    for _ in 0..3_100 {
+        let (sender, items) = mpsc::unbounded();
+        let response = tunnel
+            .send(POD, from_namespace("greedy", "POST /", frames(items)))
+            .await;
+        echoes.push((sender, response.unwrap().into_body()));
+    }
+    for (sender, _) in &echoes {
+        sender
+            .unbounded_send(Ok(Frame::data(Bytes::from_static(&[7; 64 << 10]))))
+            .unwrap();
+    }
+    sleep(SECOND).await;
+    assert_another_namespace_is_served(&tunnel).await;
+    let read = join_all(echoes.iter_mut().map(|(_, body)| body.frame())).await;
+    assert_eq!(read.iter().flatten().flatten().count(), 3_072);
+}
+
+#[test]
+fn a_batch_outlasts_the_runtimes_checks_for_io() {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .event_interval(1)
+        .enable_time()
+        .start_paused(true)
+        .build();
+    runtime.unwrap().block_on(async {
+        let (tunnel, agent, _) = start();
+        let tunnel = Arc::new(tunnel);
+        let _open = tunnel.send(POD, request("GET /events", empty())).await;
+        agent.writes.store(0, SeqCst);
+        // One request arrives in each pass through the run queue.
+        let calls = tokio::spawn(async move {
+            let mut calls = Vec::new();
+            for _ in 0..32 {
+                let tunnel = tunnel.clone();
+                calls.push(tokio::spawn(async move { call(&tunnel, "POST /").await }));
+                tokio::task::yield_now().await;
+            }
+            join_all(calls).await
+        });
+        assert!(
+            calls
+                .await
+                .unwrap()
+                .into_iter()
+                .all(|body| body.unwrap() == "abc")
+        );
+        let writes = agent.writes.load(SeqCst);
+        assert!(writes <= 6, "{writes}");
+    });
 }

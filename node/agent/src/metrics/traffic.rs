@@ -78,6 +78,12 @@ pub(super) fn write(text: &mut Text, totals: &Snapshot) -> prometheus::Result<()
         each(|counts| counts.traps),
     )?;
     text.counter(
+        "euston_workload_outlier_failures_total",
+        "Failures that ejected an endpoint from this node's load balancing, or kept it ejected",
+        0,
+        each(|counts| counts.outlier_failures),
+    )?;
+    text.counter(
         "euston_workload_calls_total",
         "Requests by caller, callee and status class",
         0,

@@ -3,9 +3,11 @@
 use super::message::{self, Message, Question, Sections};
 use super::zone::{self, Lookup, RecordData};
 use crate::podnet::PodNet;
-use crate::server::ConnectionLimit;
+use crate::server::{ConnectionLimit, accept};
 use crate::table::ServiceTable;
 use crate::topology::Topology;
+use euston_shares::{Pool, Tenant};
+use futures::future::Abortable;
 use rand::seq::SliceRandom;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -13,7 +15,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -23,7 +24,7 @@ const QUESTION_BYTES_MAX: usize = 4096;
 /// UDP queries that are handled concurrently; others are dropped, and clients retry. Nearly all
 /// take microseconds, and those that wait for the host's resolver have their own limit.
 const ANSWERS_MAX: usize = 1024;
-/// Connections at one time; more wait in the kernel's backlog.
+/// Connections at one time; a further one replaces the oldest.
 const CONNECTIONS_MAX: usize = 256;
 /// How long a client may take to send a query, and to read the response.
 const CLIENT_WAIT: Duration = Duration::from_secs(10);
@@ -49,7 +50,7 @@ struct Names {
     table: Arc<ServiceTable>,
     topology: Arc<Topology>,
     address: IpAddr,
-    outside: Arc<Semaphore>,
+    outside: Pool,
 }
 
 impl Dns {
@@ -72,7 +73,7 @@ impl Dns {
                 table: net.table().clone(),
                 topology: net.topology().clone(),
                 address: at.ip(),
-                outside: Arc::new(Semaphore::new(OUTSIDE_MAX)),
+                outside: Pool::new(OUTSIDE_MAX),
             }),
             net,
         })
@@ -88,10 +89,11 @@ impl Dns {
 
     /// Serves until `stop` is cancelled.
     pub async fn serve(self, stop: CancellationToken) {
+        let limit = ConnectionLimit::new(CONNECTIONS_MAX, self.net.host());
         let both = async {
             tokio::join!(
                 datagrams(self.udp, self.names.clone()),
-                connections(self.tcp, self.names),
+                connections(self.tcp, self.names, limit),
             )
         };
         tokio::select! {
@@ -127,16 +129,16 @@ async fn datagrams(socket: Arc<UdpSocket>, names: Arc<Names>) {
     }
 }
 
-async fn connections(listener: TcpListener, names: Arc<Names>) {
-    let limit = ConnectionLimit::new(CONNECTIONS_MAX);
+async fn connections(listener: TcpListener, names: Arc<Names>, limit: Arc<ConnectionLimit>) {
     let mut clients = JoinSet::new();
     loop {
-        let (stream, _, permit) = limit.accept(&listener).await;
+        let (stream, _) = accept(&listener).await;
+        let (permit, evicted) = limit.admit(None).await;
         while clients.try_join_next().is_some() {}
         let names = names.clone();
         clients.spawn(async move {
             // An error means that the client has disconnected.
-            let _ = names.converse(stream).await;
+            let _ = Abortable::new(names.converse(stream), evicted).await;
             drop(permit);
         });
     }
@@ -222,7 +224,9 @@ impl Names {
                     return Ok(());
                 }
                 Lookup::OtherZone if question.wants_addresses() => {
-                    let found = self.outside(&alias).await?;
+                    // The question is for `SERVICE.NAMESPACE.svc`.
+                    let namespace = question.name.split('.').nth(1).unwrap_or_default();
+                    let found = self.outside(namespace, &alias).await?;
                     found.into_iter().map(RecordData::Address).collect()
                 }
                 Lookup::OtherZone => return Ok(()),
@@ -239,9 +243,11 @@ impl Names {
     }
 
     /// Resolves a name with the host's resolver. Empty if the name has no address.
-    async fn outside(&self, name: &str) -> io::Result<Vec<IpAddr>> {
-        let place = self.outside.clone().try_acquire_owned();
-        let place = place.map_err(|_| io::Error::from(io::ErrorKind::QuotaExceeded))?;
+    async fn outside(&self, namespace: &str, name: &str) -> io::Result<Vec<IpAddr>> {
+        let place = self
+            .outside
+            .try_acquire(&Tenant::namespace(namespace.to_ascii_lowercase()), 1);
+        let place = place.ok_or(io::ErrorKind::QuotaExceeded)?;
         let name = name.to_owned();
         // The lookup cannot be cancelled, so it holds the permit until it returns.
         let asking = tokio::spawn(async move {

@@ -1,13 +1,14 @@
 //! Forwards requests from clients to pods: validation, headers and protocol upgrades.
 
 use super::routes::{Backend, Route, Routes};
-use crate::body::{Body, empty, full, plain};
+use crate::body::{Body, empty, full, plain, shed};
 use crate::extensions::Admitted;
 use crate::identify;
 use crate::message::{self, ClientTls};
 use crate::podnet::PodNet;
-use crate::server::{boxed, closing, failure, is_last, with_read_timeout};
+use crate::server::{Slot, boxed, closing, failure, is_last, with_read_timeout};
 use crate::table::{Service, Use};
+use euston_shares::Tenant;
 use http::uri::{Authority, PathAndQuery};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http::{Version, header, request};
@@ -63,7 +64,7 @@ pub(super) struct Connection {
     /// Cancelled when the gateway closes.
     pub(super) close: CancellationToken,
     /// Counts the connection against the limits while it is in use, including after an upgrade.
-    pub(super) permits: Arc<dyn Send + Sync>,
+    pub(super) slot: Arc<Slot>,
 }
 
 impl Connection {
@@ -153,6 +154,7 @@ impl Connection {
                 namespace,
                 ..
             }) => {
+                self.count_for(Tenant::application(namespace.clone(), service.clone()))?;
                 let to = (&*namespace, &*service, &port);
                 self.net.send_ingress(to, self.client.ip, request).await
             }
@@ -182,14 +184,28 @@ impl Connection {
                 let table = self.net.table();
                 let at = |port| SocketAddr::new(self.local.ip().to_canonical(), port);
                 let mut ports = [self.local.port(), usual].into_iter().map(at);
-                let Some(at) = ports.find(|at| table.at(*at, Use::Connections).is_some()) else {
+                let Some((at, service)) =
+                    ports.find_map(|at| Some((at, table.at(at, Use::Connections)?.0)))
+                else {
                     let why = "no Ingress has this host and path";
                     return Err(plain(StatusCode::NOT_FOUND, why));
                 };
+                self.count_for(service.tenant())?;
                 self.net.send_node_port(at, self.client.ip, request).await
             }
         };
         sent.map_err(|error| failure(&error))
+    }
+
+    /// Counts the connection for the Service of its request.
+    #[allow(clippy::result_large_err)] // the error is the response
+    fn count_for(&self, service: Tenant) -> Result<(), Response<Body>> {
+        match self.slot.assign(service, self.client.ip) {
+            true => Ok(()),
+            false => Err(closing(shed(
+                "the Service has too many connections on this node",
+            ))),
+        }
     }
 
     /// Redirects to the same URL over HTTPS; `None` if HTTPS is off.
@@ -254,7 +270,7 @@ impl Connection {
                 "the pod switched protocols without an upgrade request",
             );
         };
-        let (close, permits, net) = (self.close.clone(), self.permits.clone(), self.net.clone());
+        let (close, busy, net) = (self.close.clone(), self.slot.busy(), self.net.clone());
         tokio::spawn(async move {
             let joined = async {
                 let (client, server) = tokio::try_join!(client, server)?;
@@ -274,7 +290,7 @@ impl Connection {
                 _ = revoked => {}
                 () = close.cancelled() => {}
             }
-            drop(permits);
+            drop(busy);
         });
         response.map(|_| empty())
     }

@@ -3,18 +3,18 @@
 use super::certs::Certificates;
 use super::forward::{Client, Connection};
 use super::routes::Routes;
+use crate::body::holding;
 use crate::listeners::Listeners;
 use crate::message::HEAD_BYTES_MAX;
 use crate::podnet::PodNet;
-use crate::server::{ConnectionLimit, TimeoutStream};
-use ahash::AHashMap;
+use crate::server::{ConnectionLimit, Slot, TimeoutStream, accept};
 use euston_tls::ResponseBody;
+use futures::future::Abortable;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -114,7 +114,7 @@ pub struct GatewayConfig {
     pub http: ListenPort,
     /// For HTTPS.
     pub https: ListenPort,
-    /// Connections at one time. When they are all in use, new ones wait in the kernel's backlog until one ends.
+    /// Connections at one time. A request gets 503 if its Service has used its share, and has no idle one to close.
     pub connections_max: usize,
 }
 
@@ -131,8 +131,7 @@ struct Shared {
     routes: Arc<Routes>,
     tls: TlsAcceptor,
     tls_port: Option<u16>,
-    limit: ConnectionLimit,
-    clients: Arc<ClientConnections>,
+    limit: Arc<ConnectionLimit>,
     stop: CancellationToken,
     tasks: TaskTracker,
 }
@@ -168,18 +167,13 @@ impl Gateway {
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
         };
-        let limit = ConnectionLimit::new(config.connections_max);
+        let limit = ConnectionLimit::new(config.connections_max, net.host());
         let shared = Arc::new(Shared {
             net,
             routes,
             tls: TlsAcceptor::from(Arc::new(tls)),
             tls_port: gateway.https,
-            limit: limit.clone(),
-            clients: Arc::new(ClientConnections {
-                // So that no single client can shut the others out.
-                each_max: limit.max().div_ceil(2),
-                counts: Mutex::default(),
-            }),
+            limit,
             stop: gateway.stop.clone(),
             tasks: gateway.tasks.clone(),
         });
@@ -225,14 +219,12 @@ impl Shared {
     async fn accept(self: Arc<Self>, listener: TcpListener, tls: bool) {
         let accepting = async {
             loop {
-                let (stream, peer, permit) = self.limit.accept(&listener).await;
-                let client = peer.ip().to_canonical();
-                if let Some(client_permit) = self.clients.clone().enter(client) {
-                    let connection =
-                        self.clone()
-                            .connection(stream, client, tls, (permit, client_permit));
-                    self.tasks.spawn(connection);
-                }
+                let (stream, peer) = accept(&listener).await;
+                let (slot, evicted) = self.limit.admit(None).await;
+                let connection =
+                    self.clone()
+                        .connection(stream, peer.ip().to_canonical(), tls, slot);
+                self.tasks.spawn(Abortable::new(connection, evicted));
             }
         };
         tokio::select! {
@@ -246,7 +238,7 @@ impl Shared {
         stream: TcpStream,
         client: IpAddr,
         tls: bool,
-        permits: impl Send + Sync + 'static,
+        slot: Arc<Slot>,
     ) {
         // Responses are written whole; waiting to coalesce them only adds latency.
         let _ = stream.set_nodelay(true);
@@ -262,7 +254,7 @@ impl Shared {
             tls_port: self.tls_port,
             // Polling a token locks it, so each connection has its own.
             close: self.stop.child_token(),
-            permits: Arc::new(permits),
+            slot,
         };
         if !tls {
             return serve(stream, connection).await;
@@ -293,10 +285,11 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, connect
     let close = connection.close.clone();
     let connection = Arc::new(connection);
     let service = service_fn(move |request: Request<Incoming>| {
-        let connection = connection.clone();
+        let (connection, busy) = (connection.clone(), connection.slot.busy());
         async move {
             let method = request.method().clone();
             let response = connection.handle(request).await;
+            let response = response.map(|body| holding(body, busy));
             Ok::<_, Infallible>(ResponseBody::answer(&method, response))
         }
     });
@@ -309,38 +302,4 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, connect
         () = close.cancelled() => serving.as_mut().graceful_shutdown(),
     }
     let _ = tokio::time::timeout(DRAIN_MAX, serving).await;
-}
-
-/// How many connections each client has.
-struct ClientConnections {
-    each_max: usize,
-    counts: Mutex<AHashMap<IpAddr, usize>>,
-}
-
-/// Counts one connection of a client; released on drop.
-struct ClientPermit(Arc<ClientConnections>, IpAddr);
-
-impl ClientConnections {
-    fn enter(self: Arc<Self>, client: IpAddr) -> Option<ClientPermit> {
-        let mut counts = self.counts.lock();
-        let count = counts.entry(client).or_default();
-        if *count >= self.each_max {
-            return None;
-        }
-        *count += 1;
-        drop(counts);
-        Some(ClientPermit(self, client))
-    }
-}
-
-impl Drop for ClientPermit {
-    fn drop(&mut self) {
-        let mut counts = self.0.counts.lock();
-        if let Some(count) = counts.get_mut(&self.1) {
-            *count -= 1;
-            if *count == 0 {
-                counts.remove(&self.1);
-            }
-        }
-    }
 }

@@ -3,6 +3,7 @@
 use super::Protocol;
 use crate::workload::Workload;
 use ahash::RandomState;
+use euston_shares::Tenant;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -179,6 +180,26 @@ impl Peer {
         match self {
             Self::Pod(pod) => pod.workload(),
             _ => None,
+        }
+    }
+
+    /// The holder of its shares: a pod's workload, or the peer itself.
+    pub(crate) fn tenant(&self) -> Tenant {
+        match self {
+            Self::Pod(pod) => {
+                let name = pod.workload().map_or(&pod.name, |workload| &workload.text);
+                Tenant::application(pod.namespace.clone(), name.clone())
+            }
+            Self::Address(ip) => Tenant::namespace(ip.to_string()),
+            Self::Host(name) => Tenant::namespace(name.clone()),
+        }
+    }
+
+    /// The holder of the shares for its traffic. An external client's traffic counts for its destination.
+    pub(crate) fn tenant_or(&self, destination: impl FnOnce() -> Tenant) -> Tenant {
+        match self {
+            Self::Pod(_) => self.tenant(),
+            _ => destination(),
         }
     }
 

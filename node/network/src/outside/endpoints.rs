@@ -1,6 +1,7 @@
 //! Clients for the endpoints of Services that are outside the cluster. Requests are addressed to the
 //! endpoint's IP address; its certificate may be for the requested host name or for that address.
 
+use super::account::Counting;
 use super::connector::Tcp;
 use super::{is_h2c, plain_version, pool, redirect};
 use crate::body::{Body, BoxError};
@@ -30,10 +31,12 @@ struct Route {
     tls: bool,
 }
 
+type Pooled = Client<Counting<Connector>, Body>;
+
 pub(super) struct EndpointClients {
     tls: ClientConfig,
     /// `None` is the pool for plain HTTP/1.1, whose requests carry the address in their URI.
-    clients: Mutex<AHashMap<Option<Route>, Client<Connector, Body>>>,
+    clients: Mutex<AHashMap<Option<Route>, Pooled>>,
 }
 
 impl EndpointClients {
@@ -66,7 +69,7 @@ impl EndpointClients {
         Ok(self.client(route).request(plain_version(request)))
     }
 
-    fn client(&self, route: Option<Route>) -> Client<Connector, Body> {
+    fn client(&self, route: Option<Route>) -> Pooled {
         let mut clients = self.clients.lock();
         if clients.len() > ROUTES_MAX {
             clients.clear();
@@ -75,11 +78,11 @@ impl EndpointClients {
             let route = route.as_ref();
             let name =
                 route.and_then(|to| ServerName::try_from(to.authority.host().to_owned()).ok());
-            pool(route.is_some_and(|route| !route.tls)).build(Connector {
+            pool(route.is_some_and(|route| !route.tls)).build(Counting(Connector {
                 by_name: self.connector(name),
                 by_address: self.connector(None),
                 address: route.map(|route| route.address),
-            })
+            }))
         });
         client.clone()
     }

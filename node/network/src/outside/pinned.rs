@@ -4,7 +4,10 @@
 //! so that a request never uses a connection to an address that was not allowed for it.
 
 use super::proxy::{self, Proxies};
-use super::{CONNECT_TIMEOUT, EgressClient, Forbidden, Limits, exchange, plain_version, redirect};
+use super::{
+    CONNECT_TIMEOUT, EgressClient, Forbidden, Limits, Pooled, classify, exchange, plain_version,
+    redirect,
+};
 use crate::body::Body;
 use crate::error::SendError;
 use crate::policy;
@@ -12,8 +15,7 @@ use crate::policy::GatewayPorts;
 use euston_platform::descriptors::{self, Class};
 use futures::future::BoxFuture;
 use http::{Request, Response, Uri};
-use hyper_rustls::{HttpsConnector, ResolveServerName};
-use hyper_util::client::legacy::Client;
+use hyper_rustls::ResolveServerName;
 use hyper_util::rt::TokioIo;
 use rustls_pki_types::ServerName;
 use std::net::{IpAddr, SocketAddr};
@@ -57,7 +59,9 @@ impl EgressClient {
         let authority = pin(host, address);
         let mut request = redirect(request, &authority)?;
         let clients = self.clients(&mut request).await?;
-        exchange(clients.pinned.request(plain_version(request)), to, limits).await
+        let account = self.account(&request);
+        let response = clients.pinned.request(plain_version(request));
+        exchange(account, response, limits, |error| classify(error, to)).await
     }
 }
 
@@ -114,7 +118,7 @@ pub(super) fn client(
     tls: &rustls::ClientConfig,
     gates: &GatewayPorts,
     proxies: &Proxies,
-) -> Client<HttpsConnector<Pinned>, Body> {
+) -> Pooled<Pinned> {
     let connector = hyper_rustls::HttpsConnectorBuilder::new()
         .with_tls_config(tls.clone())
         .https_or_http()

@@ -76,10 +76,13 @@ impl Service<Uri> for Proxies {
 
 /// The proxy picks the address, so every address of the name must be allowed. A name that only the proxy can resolve
 /// is left to the proxy's rules.
-async fn check_addresses(host: &str) -> Result<(), Forbidden> {
-    let lookup = timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((host, 0))).await;
+async fn check_addresses(host: &str) -> Result<(), BoxError> {
+    // Outside the timeout, or a tenant could skip the check by using up its lookups.
+    let lookup = super::account::begin_lookup(host).await?;
+    let lookup = timeout(LOOKUP_TIMEOUT, lookup).await;
     let mut addresses = lookup.ok().and_then(Result::ok).into_iter().flatten();
-    addresses.try_for_each(|address| policy::outside(address.ip()).map_err(Forbidden))
+    addresses
+        .try_for_each(|address| policy::outside(address.ip()).map_err(|why| Forbidden(why).into()))
 }
 
 /// A connection to `destination` through `proxy`.

@@ -11,6 +11,7 @@ use crate::delivery::{Delivery, Listener};
 use crate::egress::Egress;
 use crate::error::SendError;
 use crate::handler::{Handlers, HttpHandler, PortInUse, Undelivered};
+use crate::host::Host;
 use crate::listeners::Listeners;
 use crate::migration::Migration;
 use crate::netpolicy::{NetPolicies, Peer};
@@ -44,6 +45,8 @@ pub struct PodNet {
     brokers: Arc<Brokers>,
     router: Router,
     listeners: Listeners,
+    /// For the bodies of requests from other nodes.
+    tunnel_buffers: Arc<tunnel::Buffers>,
 }
 
 impl PodNet {
@@ -78,6 +81,7 @@ impl PodNet {
             remote.clone(),
             gateway_ports,
             brokers.clone(),
+            outside.host.clone(),
         );
         let sockets = Arc::new(sockets);
         let egress = Arc::new(Egress {
@@ -107,6 +111,7 @@ impl PodNet {
             brokers,
             router,
             listeners: Listeners::default(),
+            tunnel_buffers: Arc::default(),
         }
     }
 
@@ -116,6 +121,10 @@ impl PodNet {
 
     pub(crate) fn sockets(&self) -> &Arc<SocketRouter> {
         &self.sockets
+    }
+
+    pub(crate) fn host(&self) -> &Arc<Host> {
+        &self.egress.client.host
     }
 
     pub(crate) fn gateway_ports(&self) -> &GatewayPorts {
@@ -404,7 +413,12 @@ impl PodNet {
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, ()> {
         // Boxed, so that the request path is compiled in this crate and with its optimisation level.
-        Box::pin(tunnel::serve_link(self.delivery.clone(), wire, shutdown))
+        Box::pin(tunnel::serve_link(
+            self.delivery.clone(),
+            self.tunnel_buffers.clone(),
+            wire,
+            shutdown,
+        ))
     }
 
     /// Serves the link that another node has opened to this one, until it ends.

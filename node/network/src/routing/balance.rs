@@ -1,17 +1,18 @@
 //! Balances requests over the endpoints of a Service.
 
+use super::attempt::Attempt;
 use super::forward::{Forwarder, Standby};
 use super::split::Splitter;
 use crate::activator::ScaledRequest;
 use crate::body::Body;
 use crate::caller::SendOptions;
 use crate::error::SendError;
-use crate::extensions::Held;
+use crate::extensions::{Destination, Held};
 use crate::handler::Undelivered;
-use crate::table::{InFlight, Scope, Service, ServiceTable, Tried};
+use crate::table::{InFlight, Location, Scope, Service, ServiceTable, Tried};
 use crate::traffic::{Observer, error_type};
 use http::{Request, Response};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -86,8 +87,15 @@ impl Balancer {
         }
         let mut tried = Tried::default();
         let mut deadline: Option<Instant> = None;
+        let mut external: Option<(SocketAddr, &str)> = None;
         loop {
             let Some((endpoint, trial)) = service.route(port, scope, client, &tried) else {
+                if let (None, Some((to, why))) = (deadline, external) {
+                    return Err(SendError::Refused {
+                        to: to.to_string(),
+                        why: why.into(),
+                    });
+                }
                 let now = Instant::now();
                 // Without any endpoints, fail immediately. Only a refused request waits for the
                 // table to catch up.
@@ -109,16 +117,27 @@ impl Balancer {
             }
             let in_flight = InFlight::new(endpoint);
             let endpoint = in_flight.endpoint();
+            if endpoint.place != Location::ThisNode {
+                request
+                    .extensions_mut()
+                    .insert(Destination(service.tenant()));
+            }
+            let attempt = Attempt::begin(&self.observer, service, port, endpoint);
             let sent = self.forwarder.to_endpoint(endpoint, to, request, options);
             let outcome = sent.await;
+            attempt.finish(&outcome);
             if let Some(trial) = trial {
                 trial.finish(&outcome, &self.table);
             }
             match outcome {
                 Ok(response) => return Ok(response),
                 Err(Undelivered::Failed(error)) => return Err(error),
-                Err(Undelivered::Refused { request: back, .. }) => {
-                    deadline.get_or_insert_with(|| Instant::now() + REFUSED_WAIT);
+                Err(Undelivered::Refused { request: back, why }) => {
+                    if self.forwarder.is_external(endpoint) {
+                        external = Some((to, why));
+                    } else {
+                        deadline.get_or_insert_with(|| Instant::now() + REFUSED_WAIT);
+                    }
                     tried.push(endpoint.addr);
                     request = *back;
                 }
@@ -139,7 +158,9 @@ impl Balancer {
         let held = request.extensions().get::<Held>().cloned();
         let set_held = |is_held| held.iter().for_each(|held| held.set(is_held));
         set_held(true);
-        let permit = scaled.acquire(&self.table, service, port).await;
+        let permit = scaled
+            .acquire(&self.table, service, port, &mut request)
+            .await;
         let permit = permit.inspect_err(|_| {
             self.observer
                 .count_unserved(service, &request, scaled.began())
@@ -158,6 +179,9 @@ impl Balancer {
                     cold_start = Some(self.observer.cold_start(service, &request));
                 }
                 if !refused && let Some(standby) = self.standby_to_try(service, port, &mut scaled) {
+                    request
+                        .extensions_mut()
+                        .insert(Destination(service.tenant()));
                     match self.forwarder.to_standby(standby, request).await {
                         Ok(response) => {
                             if let Some(span) = &mut cold_start {
@@ -191,10 +215,17 @@ impl Balancer {
                 span.set("euston.served_by", "pod");
             }
             let in_flight = InFlight::new(endpoint.clone());
+            if endpoint.place != Location::ThisNode {
+                request
+                    .extensions_mut()
+                    .insert(Destination(service.tenant()));
+            }
+            let attempt = Attempt::begin(&self.observer, service, port, &endpoint);
             let sent = self
                 .forwarder
                 .to_endpoint(&endpoint, endpoint.addr, request, options);
             let outcome = sent.await;
+            attempt.finish(&outcome);
             if let Some(trial) = trial {
                 trial.finish(&outcome, &self.table);
             }

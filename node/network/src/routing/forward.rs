@@ -1,7 +1,7 @@
 //! Sends a request to one destination: a pod or standby of any node, or an external endpoint.
 
 use crate::body::Body;
-use crate::caller::{POD_RESPONSE_MAX, SendOptions};
+use crate::caller::SendOptions;
 use crate::delivery::Delivery;
 use crate::egress::Egress;
 use crate::error::SendError;
@@ -12,6 +12,7 @@ use crate::remote::RemoteTransport;
 use crate::standby::{SetKey, WarmStandby};
 use crate::table::{Endpoint, Location, Service, ServiceTable};
 use crate::topology::Topology;
+use crate::tunnel::lend;
 use http::uri::Scheme;
 use http::{Request, Response};
 use std::net::SocketAddr;
@@ -54,12 +55,32 @@ impl Forwarder {
             Location::Outside if self.topology.is_pod(to.ip()) => {
                 Box::pin(self.to_pod(to, request)).await
             }
-            Location::Outside => self
-                .egress
-                .to_endpoint(to, request, limits(options))
-                .await
-                .map_err(Undelivered::Failed),
+            Location::Outside => Box::pin(self.to_external(to, request, options)).await,
         }
+    }
+
+    pub(super) fn is_external(&self, endpoint: &Endpoint) -> bool {
+        endpoint.place == Location::Outside && !self.topology.is_pod(endpoint.addr.ip())
+    }
+
+    /// Returns the request for another endpoint if there was no connection.
+    async fn to_external(
+        &self,
+        to: SocketAddr,
+        request: Request<Body>,
+        options: SendOptions,
+    ) -> Result<Response<Body>, Undelivered> {
+        let (head, body) = request.into_parts();
+        let (body, lender) = lend(body);
+        let request = Request::from_parts(head.clone(), body);
+        let outcome = self.egress.to_endpoint(to, request, limits(options)).await;
+        outcome.map_err(|error| match (error, lender.take_back()) {
+            (SendError::Refused { .. }, Some(body)) => Undelivered::Refused {
+                request: Box::new(Request::from_parts(head, body)),
+                why: "nothing is listening on that port, or the host is unreachable",
+            },
+            (error, _) => Undelivered::Failed(error),
+        })
     }
 
     pub(super) async fn to_pod(
@@ -88,15 +109,8 @@ impl Forwarder {
         request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {
         deny_tls(is_tls(&request), to).map_err(Undelivered::Failed)?;
-        // The transport detects a lost node, and a guest's own timeouts are enforced by its sandbox.
-        let after = POD_RESPONSE_MAX;
-        match tokio::time::timeout(after, self.remote.send(node, to, request)).await {
-            Ok(outcome) => outcome,
-            Err(_) => Err(Undelivered::Failed(SendError::Timeout {
-                what: "the response of a pod on another node",
-                after,
-            })),
-        }
+        // It needs no timer here: the transport detects a lost node, and the pod's node enforces the request's timeout.
+        self.remote.send(node, to, request).await
     }
 
     /// The standby that may serve a Service without pods.

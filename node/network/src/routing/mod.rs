@@ -6,6 +6,7 @@
 //! The futures of rare paths are boxed. Otherwise every call's future would be as large as the
 //! largest of them, and would be copied from function to function.
 
+mod attempt;
 mod balance;
 mod forward;
 mod split;
@@ -18,7 +19,7 @@ use crate::caller::{Caller, SendOptions};
 use crate::delivery::Delivery;
 use crate::egress::Egress;
 use crate::error::{SendError, failure_status};
-use crate::extensions::{sender, sent_by};
+use crate::extensions::{Destination, sender, sent_by};
 use crate::handler::Undelivered;
 use crate::message::add_forwarded;
 use crate::netpolicy::Peer;
@@ -197,12 +198,15 @@ impl Router {
                     self.egress.to_endpoint(to, request, limits(options)).await
                 }
                 Resolved::Ip(_) | Resolved::Outside => {
-                    let permit = self
-                        .delivery
-                        .sockets
-                        .enter(caller.ip)
-                        .permit(Resource::Outside);
-                    let permit = permit.map_err(|error| SendError::Failed {
+                    // The event deliveries of all namespaces have one address, so a pod's limit does not suit them.
+                    let is_pod = caller.ip != self.topology.reserved_address(0);
+                    let permit = is_pod.then(|| {
+                        self.delivery
+                            .sockets
+                            .enter(caller.ip)
+                            .permit(Resource::Outside)
+                    });
+                    let permit = permit.transpose().map_err(|error| SendError::Failed {
                         to: authority.to_string(),
                         why: error.to_string(),
                     })?;
@@ -258,6 +262,9 @@ impl Router {
         };
         if let (Some(host), PortRef::Number(port)) = (&service.def.external_name, port) {
             BackendProtocol::declare(service.def.protocol_of(*port), &mut request);
+            request
+                .extensions_mut()
+                .insert(Destination(service.tenant()));
             let request = redirect(request, &format!("{}:{port}", host.trim_end_matches('.')))?;
             let limits = limits(SendOptions::default());
             return self.egress.to_host(request, limits).await;
@@ -319,7 +326,8 @@ impl Router {
             .splitter
             .target(&self.table, &service, Some(port));
         let (service, port) = target.unwrap_or((service, port));
-        let client = Client::remote(SocketAddr::new(client, 0), Peer::Address(client));
+        let client = Client::remote(SocketAddr::new(client, 0), Peer::Address(client))
+            .of_service(service.tenant());
         let connected = self
             .sockets
             .to_service(&service, port, scope, &client, false)

@@ -4,7 +4,7 @@ mod accept;
 mod head_timer;
 mod timeouts;
 
-pub(crate) use accept::ConnectionLimit;
+pub(crate) use accept::{ConnectionLimit, Slot, accept};
 pub(crate) use timeouts::{TimeoutStream, with_read_timeout};
 
 use crate::body::{Body, empty, plain};

@@ -4,6 +4,7 @@ use super::accept_queue::AcceptQueue;
 use super::ports::{PodPorts, Resource, SocketPermit};
 use super::stream::Stream;
 use crate::netpolicy::Peer;
+use euston_shares::Tenant;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,6 +17,8 @@ pub(crate) struct Client<'a> {
     /// Its pod, if that is on this node. Buffers of other clients count against the server's
     /// budget.
     pub(crate) pod: Option<&'a Arc<PodPorts>>,
+    /// The Service that an external client connects to.
+    pub(crate) service: Option<Tenant>,
 }
 
 impl Client<'_> {
@@ -25,7 +28,20 @@ impl Client<'_> {
             from,
             sender,
             pod: None,
+            service: None,
         }
+    }
+
+    pub(crate) fn of_service(self, service: Tenant) -> Self {
+        Self {
+            service: Some(service),
+            ..self
+        }
+    }
+
+    /// The holder of the shares that the connection uses.
+    pub(crate) fn tenant(&self) -> Tenant {
+        self.service.clone().unwrap_or_else(|| self.sender.tenant())
     }
 
     /// The node itself.

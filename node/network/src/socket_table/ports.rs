@@ -16,33 +16,17 @@ use std::task::{Context, Poll};
 /// Sockets of a pod at a time, connections included; the next one is refused (`new-socket-limit`). Well
 /// above what servers of one sandbox hold, and a million of them would cost gigabytes.
 const POD_SOCKETS_MAX: usize = 8_192;
-/// The most host sockets that a pod may use for external destinations. Descriptors are shared, so a
-/// pod also gets no more than remain for all others, apart from a small minimum.
+/// The most host sockets that a pod may use for external destinations.
 const POD_OUTSIDE_MAX: usize = 1_024;
-const POD_OUTSIDE_MIN: usize = 8;
-/// Concurrent external lookups per pod. Each takes a thread of the host, even after its caller has
-/// left.
+/// Concurrent external lookups per pod.
 const POD_LOOKUPS_MAX: usize = 16;
 /// The ephemeral port range, as on Linux.
 const EPHEMERAL: std::ops::Range<u16> = 32_768..61_000;
 
 /// The ports of the pods of this node that have any.
+#[derive(Default)]
 pub(crate) struct SocketTable {
     ports: RwLock<AHashMap<IpAddr, Weak<PodPorts>>>,
-    /// Their host sockets for external destinations, and the limit on those.
-    outside: AtomicUsize,
-    outside_max: usize,
-}
-
-impl Default for SocketTable {
-    fn default() -> Self {
-        Self {
-            ports: RwLock::default(),
-            outside: AtomicUsize::new(0),
-            // The other descriptors are for the node itself and for guests' files.
-            outside_max: euston_platform::descriptors::limit() / 4,
-        }
-    }
 }
 
 impl SocketTable {
@@ -147,9 +131,6 @@ pub struct SocketPermit {
 impl Drop for SocketPermit {
     fn drop(&mut self) {
         self.ports.counts[self.kind as usize].fetch_sub(1, Ordering::Relaxed);
-        if self.kind == Resource::Outside {
-            self.ports.pods.outside.fetch_sub(1, Ordering::Relaxed);
-        }
     }
 }
 
@@ -176,17 +157,12 @@ impl PodPorts {
             ports: self.clone(),
             kind,
         };
-        let mut max = kind.max();
-        if kind == Resource::Outside {
-            let others = self.pods.outside.fetch_add(1, Ordering::Relaxed);
-            let left = self.pods.outside_max.saturating_sub(others);
-            max = max.min(left.max(POD_OUTSIDE_MIN));
-        }
+        let max = kind.max();
         match before < max {
             true => Ok(permit),
             false => Err(io::Error::new(
                 ErrorKind::QuotaExceeded,
-                format!("{kind:?}: the pod has {before}, and its current limit is {max}"),
+                format!("{kind:?}: the pod has {before}, and its limit is {max}"),
             )),
         }
     }
@@ -386,26 +362,6 @@ mod tests {
         assert!(ports.permit(Resource::Outside).is_ok());
         all.pop();
         assert!(ports.permit(Resource::Sockets).is_ok());
-    }
-
-    #[test]
-    fn a_pod_has_no_more_of_the_hosts_sockets_than_are_left_for_others() {
-        let pods = Arc::new(SocketTable {
-            outside_max: 100,
-            ..SocketTable::default()
-        });
-        let mut kept = Vec::new();
-        let taken = (2..6).map(|number| {
-            let ports = Arc::new(PodPorts::new([10, 128, 0, number].into(), pods.clone()));
-            let permits = std::iter::from_fn(|| ports.permit(Resource::Outside).ok());
-            let permits: Vec<_> = permits.collect();
-            let count = permits.len();
-            kept.push(permits);
-            count
-        });
-        assert_eq!(taken.collect::<Vec<_>>(), [50, 25, 13, POD_OUTSIDE_MIN]);
-        drop(kept);
-        assert_eq!(pods.outside.load(Ordering::Relaxed), 0);
     }
 
     #[tokio::test]

@@ -54,6 +54,7 @@ impl SocketRouter {
                 from: SocketAddr::new(source(caller.ip, from.map(|from| from.ip()), ip), port),
                 sender: self.policies.peer(caller.ip),
                 pod: Some(&ports),
+                service: None,
             };
             if ip.is_loopback() || ip == caller.ip {
                 return self.local.to_own(&ports, &client, to).await;
@@ -159,7 +160,7 @@ impl SocketRouter {
         if service.endpoints().takes_requests(port) {
             return None;
         }
-        let client = Client::remote(from, Peer::Address(from.ip()));
+        let client = Client::remote(from, Peer::Address(from.ip())).of_service(service.tenant());
         let connecting = self.to_service(&service, port, Scope::External, &client, true);
         let patience = match self.local.delivery.migration.is_expecting() {
             true => migration::WAIT_MAX + NODE_PORT_WAIT,
@@ -265,7 +266,10 @@ impl SocketRouter {
             true => self.local.flows.may_enter(&client.sender, to).await?,
             false => self.local.flows.may_leave(&client.sender, to).await?,
         };
-        let permit = client.permit(Resource::Outside)?;
+        let permit = (
+            client.permit(Resource::Outside)?,
+            self.host.socket(&client.tenant())?,
+        );
         let socket = match timeout(OUTSIDE_WAIT, self.relay.run(TcpStream::connect(to))).await {
             Ok(socket) => socket?,
             Err(_) => {

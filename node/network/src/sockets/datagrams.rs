@@ -8,6 +8,7 @@ use crate::socket_table::{PodPorts, ReceiveQueue, Resource, SocketPermit, source
 use crate::table::{Scope, Service, Tried, Use};
 use bytes::Bytes;
 use euston_platform::descriptors::{self, Class};
+use euston_shares::Permit;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -241,7 +242,7 @@ async fn send_out(
     queue: Arc<ReceiveQueue>,
 ) {
     // The host socket, counted against the pod's limit.
-    let mut outside: Option<(UdpSocket, SocketPermit)> = None;
+    let mut outside: Option<(UdpSocket, (SocketPermit, Permit))> = None;
     let mut buffer = Vec::new();
     // The last destination that was checked. Most sockets use only one.
     let mut checked = None;
@@ -264,6 +265,7 @@ async fn send_out(
                     .links
                     .send_datagram(
                         &node,
+                        &datagram.sender.tenant(),
                         (&datagram.sender, datagram.from),
                         datagram.to,
                         datagram.bytes,
@@ -280,10 +282,11 @@ async fn send_out(
         }
         if outside.is_none()
             && let Ok(permit) = ports.permit(Resource::Outside)
+            && let Ok(share) = router.host.socket(&datagram.sender.tenant())
             && let Ok(socket) = open(datagram.to.ip()).await
         {
             buffer = vec![0; 64 << 10];
-            outside = Some((socket, permit));
+            outside = Some((socket, (permit, share)));
         }
         if let Some((socket, _)) = &outside {
             // A failed send is a lost datagram.

@@ -10,6 +10,7 @@ use crate::netpolicy::{Flow, NetPolicies, Peer, Protocol};
 use crate::relay::Relay;
 use crate::socket_table::{Pipe, Stream};
 use ahash::AHashMap;
+use euston_shares::{Permit, Pool, Tenant};
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -17,7 +18,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 /// The most lookup results that a node remembers. They are kept for pods with egress policies,
-/// which may name hosts. A full map is cleared; pods resolve names again when they connect.
+/// which may name hosts. A namespace that exceeds its share loses its results; pods resolve names
+/// again when they connect.
 const NAMES_MAX: usize = 16_384;
 
 /// A node's open connections that are subject to policies.
@@ -27,7 +29,14 @@ pub(super) struct OpenFlows {
     open: Mutex<(u64, AHashMap<u64, OpenFlow>)>,
     watched: AtomicBool,
     /// By pod and address: the name that the pod resolved.
-    names: Mutex<AHashMap<(IpAddr, IpAddr), Arc<str>>>,
+    names: Mutex<AHashMap<(IpAddr, IpAddr), Resolved>>,
+    room: Pool,
+}
+
+struct Resolved {
+    name: Arc<str>,
+    tenant: Tenant,
+    _room: Permit,
 }
 
 struct OpenFlow {
@@ -58,6 +67,7 @@ impl OpenFlows {
             open: Mutex::default(),
             watched: AtomicBool::new(false),
             names: Mutex::default(),
+            room: Pool::new(NAMES_MAX),
         }
     }
 
@@ -91,10 +101,24 @@ impl OpenFlows {
     pub(super) fn name(&self, pod: IpAddr, name: &str, ips: &[IpAddr]) {
         let name: Arc<str> = name.trim_end_matches('.').to_ascii_lowercase().into();
         let mut names = self.names.lock();
-        if names.len() + ips.len() > NAMES_MAX {
-            names.clear();
+        let tenant = self.policies.peer(pod).tenant();
+        if self.room.try_acquire(&tenant, ips.len()).is_none() {
+            // The results of pods that are gone are dropped too.
+            names.retain(|(pod, _), known| {
+                known.tenant.namespace_name() != tenant.namespace_name()
+                    && known.tenant == self.policies.peer(*pod).tenant()
+            });
         }
-        names.extend(ips.iter().map(|ip| ((pod, *ip), name.clone())));
+        names.extend(ips.iter().filter_map(|ip| {
+            Some((
+                (pod, *ip),
+                Resolved {
+                    name: name.clone(),
+                    tenant: tenant.clone(),
+                    _room: self.room.try_acquire(&tenant, 1)?,
+                },
+            ))
+        }));
     }
 
     /// Checks a connection to a pod of this node.
@@ -125,7 +149,7 @@ impl OpenFlows {
 
     fn by_name(&self, from: &Peer, to: SocketAddr, protocol: Protocol) -> Option<Flow> {
         let names = self.names.lock();
-        let name = names.get(&(from.ip()?, to.ip()))?.clone();
+        let name = names.get(&(from.ip()?, to.ip()))?.name.clone();
         Some(flow(from, Peer::Host(name), to.port(), protocol))
     }
 
@@ -180,4 +204,30 @@ fn flow(from: &Peer, to: Peer, port: u16, protocol: Protocol) -> Flow {
 
 fn denied(error: SendError) -> io::Error {
     io::Error::new(ErrorKind::PermissionDenied, error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenant_with_many_lookups_loses_only_its_own_results() {
+        let flows = OpenFlows {
+            room: Pool::new(16),
+            ..OpenFlows::new(Arc::default(), Relay::current())
+        };
+        let [quiet, greedy] = [2, 3].map(|last| IpAddr::from([10, 128, 0, last]));
+        let host = |last| SocketAddr::from(([192, 0, 2, last], 443));
+        let knows = |pod, last| {
+            flows
+                .by_name(&Peer::Address(pod), host(last), Protocol::Tcp)
+                .is_some()
+        };
+        flows.name(quiet, "a.example", &[host(0).ip()]);
+        for last in 0..100 {
+            flows.name(greedy, "b.example", &[host(last).ip()]);
+            assert!(knows(greedy, last));
+        }
+        assert!(knows(quiet, 0) && !knows(greedy, 0));
+    }
 }

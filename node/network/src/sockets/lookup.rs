@@ -8,7 +8,6 @@ use crate::table::names::{self, Resolved};
 use rand::seq::SliceRandom;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// How long the host's resolver may take: what resolvers commonly allow for one server.
 const OUTSIDE_WAIT: Duration = Duration::from_secs(5);
@@ -88,19 +87,13 @@ impl SocketRouter {
         caller: &Caller,
         name: String,
     ) -> Result<Vec<IpAddr>, LookupError> {
-        let Ok(permit) = self.sockets.enter(caller.ip).permit(Resource::Lookups) else {
+        let Ok(_permit) = self.sockets.enter(caller.ip).permit(Resource::Lookups) else {
             return Err(LookupError::TimedOut(name));
         };
-        let (result, looked_up) = oneshot::channel();
-        let host = name.clone();
-        // The lookup cannot be cancelled, so it counts against the limit until it returns.
-        self.relay.spawn(async move {
-            let found = tokio::net::lookup_host((host, 0)).await;
-            let _ = result.send(found.map(Iterator::collect));
-            drop(permit);
-        });
+        let tenant = self.policies.peer(caller.ip).tenant();
+        let looked_up = self.host.lookup(&tenant, &name, 0);
         match tokio::time::timeout(OUTSIDE_WAIT, looked_up).await {
-            Ok(Ok(Ok(found))) => {
+            Ok(Ok(found)) => {
                 let found = permitted(name.clone(), found)?;
                 let (pod, policies) = (caller.ip, &self.policies);
                 if policies.index().limits_egress(&policies.peer(pod)) {
@@ -108,8 +101,8 @@ impl SocketRouter {
                 }
                 Ok(found)
             }
-            Ok(Ok(Err(_))) => Err(LookupError::NoSuchName(name)),
-            Ok(Err(_)) | Err(_) => Err(LookupError::TimedOut(name)),
+            Ok(Err(_)) => Err(LookupError::NoSuchName(name)),
+            Err(_) => Err(LookupError::TimedOut(name)),
         }
     }
 }

@@ -3,12 +3,13 @@
 //! A client keeps its endpoint while it is active, and gets its replies from the port that it sent
 //! to.
 
-use super::replies::IDLE_MAX;
+use super::replies::{IDLE_MAX, TIDY_EVERY};
 use super::router::SocketRouter;
 use crate::netpolicy::Peer;
 use crate::table::{Endpoint, Scope, Service, Tried, Use};
 use ahash::AHashMap;
 use bytes::Bytes;
+use euston_shares::{Permit, Tenant};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -19,8 +20,8 @@ use tokio::time::timeout;
 
 /// Bytes of the largest datagram.
 const DATAGRAM_BYTES_MAX: usize = 64 << 10;
-/// Clients of one port whose endpoints are remembered; others may get a new one with each datagram.
-const CLIENTS_MAX: usize = 16_384;
+/// Clients of all ports whose endpoints are remembered; others may get a new one with each datagram.
+pub(super) const CLIENTS_MAX: usize = 65_536;
 /// The most clients with endpoints outside the cluster. Each needs a host socket and a datagram
 /// buffer.
 const EXTERNAL_MAX: usize = 256;
@@ -29,8 +30,8 @@ const WAITING_MAX: usize = 64;
 /// The pause after an error, which avoids a busy loop.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A datagram for another node: sender, source address, destination pod and payload.
-type Datagram = (Peer, SocketAddr, SocketAddr, Bytes);
+/// A datagram for another node: Service, sender, source address, destination pod and payload.
+type Datagram = (Tenant, Peer, SocketAddr, SocketAddr, Bytes);
 
 /// The state of a client.
 struct Client {
@@ -38,6 +39,7 @@ struct Client {
     last: Instant,
     /// The socket to an endpoint that is not a pod. It closes after a long time without replies.
     external: Weak<UdpSocket>,
+    _permit: Permit,
 }
 
 /// A node port that is being served.
@@ -45,6 +47,8 @@ struct Port {
     router: Arc<SocketRouter>,
     socket: Arc<UdpSocket>,
     clients: AHashMap<SocketAddr, Client>,
+    /// Has one more reference for each socket to an external endpoint.
+    externals: Arc<()>,
     /// To the tasks that send to other nodes.
     nodes: AHashMap<Arc<str>, mpsc::Sender<Datagram>>,
 }
@@ -56,12 +60,22 @@ impl SocketRouter {
             router: self,
             socket: Arc::new(socket),
             clients: AHashMap::new(),
+            externals: Arc::default(),
             nodes: AHashMap::new(),
         };
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
+        let mut tidy = tokio::time::interval(10 * TIDY_EVERY);
+        tidy.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
+            let received = tokio::select! {
+                received = port.socket.recv_from(&mut buffer) => received,
+                _ = tidy.tick(), if !port.clients.is_empty() => {
+                    port.clients.retain(|_, client| client.last.elapsed() <= IDLE_MAX);
+                    continue;
+                }
+            };
             // Errors here are caused by earlier sends.
-            let Ok((length, from)) = port.socket.recv_from(&mut buffer).await else {
+            let Ok((length, from)) = received else {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             };
@@ -85,7 +99,7 @@ impl Port {
         let to = endpoint.addr;
         let sender = Peer::Address(from.ip());
         if !self.router.topology.is_pod(to.ip()) {
-            if let Ok(external) = self.external(from, to).await {
+            if let Ok(external) = self.external(service, from, to).await {
                 let _ = external.send(&bytes).await;
             }
             return;
@@ -97,11 +111,16 @@ impl Port {
         self.router
             .local
             .replies
-            .note((to, from), path, Instant::now());
+            .note((to, from), path, || service.tenant(), Instant::now());
         match *node == *self.router.topology.node_name() {
             true => self.router.local.take_datagram(&sender, from, to, bytes),
             // Dropped if the queue is full.
-            false => drop(self.queue_to(&node).try_send((sender, from, to, bytes))),
+            false => {
+                drop(
+                    self.queue_to(&node)
+                        .try_send((service.tenant(), sender, from, to, bytes)),
+                )
+            }
         }
     }
 
@@ -123,14 +142,13 @@ impl Port {
         }
         let client_ip = Some(from.ip());
         let endpoint = service.pick(Some(index), Scope::External, client_ip, &Tried::default())?;
-        if self.clients.len() >= CLIENTS_MAX {
-            self.clients.retain(|_, client| lives(client));
-        }
-        if self.clients.len() < CLIENTS_MAX {
+        self.clients.remove(&from);
+        if let Some(permit) = self.router.udp_clients.try_acquire(&service.tenant(), 1) {
             let client = Client {
                 endpoint: endpoint.clone(),
                 last: now,
                 external: Weak::new(),
+                _permit: permit,
             };
             self.clients.insert(from, client);
         }
@@ -138,17 +156,24 @@ impl Port {
     }
 
     /// The socket that connects a client to an endpoint that is not a pod.
-    async fn external(&mut self, from: SocketAddr, to: SocketAddr) -> io::Result<Arc<UdpSocket>> {
+    async fn external(
+        &mut self,
+        service: &Service,
+        from: SocketAddr,
+        to: SocketAddr,
+    ) -> io::Result<Arc<UdpSocket>> {
         let full = || io::Error::from(io::ErrorKind::QuotaExceeded);
         let known = self.clients.get(&from).ok_or_else(full)?;
         if let Some(socket) = known.external.upgrade() {
             return Ok(socket);
         }
-        let clients = self.clients.values();
-        let open = clients.filter(|client| client.external.strong_count() > 0);
-        if open.count() >= EXTERNAL_MAX {
+        if Arc::strong_count(&self.externals) > EXTERNAL_MAX {
             return Err(full());
         }
+        let permits = (
+            self.externals.clone(),
+            self.router.host.socket(&service.tenant())?,
+        );
         let socket = super::datagrams::open(to.ip()).await?;
         socket.connect(to).await?;
         let socket = Arc::new(socket);
@@ -157,6 +182,7 @@ impl Port {
         }
         let (external, port) = (socket.clone(), Arc::downgrade(&self.socket));
         self.router.relay.spawn(async move {
+            let _permits = permits;
             let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
             while let Ok(Ok(length)) = timeout(IDLE_MAX, external.recv(&mut buffer)).await {
                 let Some(port) = port.upgrade() else { return };
@@ -174,11 +200,11 @@ impl Port {
             let (sender, mut datagrams) = mpsc::channel::<Datagram>(WAITING_MAX);
             let (me, node) = (router.clone(), node.clone());
             router.relay.spawn(async move {
-                while let Some((sender, from, to, bytes)) = datagrams.recv().await {
+                while let Some((tenant, sender, from, to, bytes)) = datagrams.recv().await {
                     // Datagrams to an unreachable node are dropped.
                     let _ = me
                         .links
-                        .send_datagram(&node, (&sender, from), to, bytes)
+                        .send_datagram(&node, &tenant, (&sender, from), to, bytes)
                         .await;
                 }
             });

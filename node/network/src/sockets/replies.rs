@@ -6,6 +6,7 @@
 use crate::netpolicy::Peer;
 use ahash::AHashMap;
 use bytes::Bytes;
+use euston_shares::{Permit, Pool, Tenant};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Weak;
@@ -15,10 +16,10 @@ use tokio::net::UdpSocket;
 
 /// The idle timeout of an entry, as for a UDP stream in Linux's connection tracking.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(120);
-/// Entries per node, about 10 MiB. Replies to further clients are dropped.
-const PATHS_MAX: usize = 65_536;
+/// Entries per node, about 25 MiB. Replies to clients beyond a share are dropped.
+const PATHS_MAX: usize = 98_304;
 /// How often expired entries are removed while the table is full.
-const TIDY_EVERY: Duration = Duration::from_secs(1);
+pub(super) const TIDY_EVERY: Duration = Duration::from_secs(1);
 
 /// Carries replies to a client: a port of this node, or the link to the node that has the client.
 pub(super) trait ReplyPath: Send + Sync {
@@ -36,8 +37,8 @@ impl ReplyPath for UdpSocket {
 type Pair = (SocketAddr, SocketAddr);
 
 /// A node's table of reply paths.
-#[derive(Default)]
 pub(super) struct ReplyPaths {
+    room: Pool,
     entries: Mutex<Entries>,
     /// Whether there has ever been an entry. Most nodes have none, and skip the lookup.
     used: AtomicBool,
@@ -45,24 +46,50 @@ pub(super) struct ReplyPaths {
 
 #[derive(Default)]
 struct Entries {
-    paths: AHashMap<Pair, (Weak<dyn ReplyPath>, Instant)>,
+    paths: AHashMap<Pair, (Weak<dyn ReplyPath>, Instant, Permit)>,
     tidied: Option<Instant>,
+}
+
+impl Default for ReplyPaths {
+    fn default() -> Self {
+        Self {
+            room: Pool::new(PATHS_MAX),
+            entries: Mutex::default(),
+            used: AtomicBool::new(false),
+        }
+    }
 }
 
 impl ReplyPaths {
     /// Records the reply path of a client that has just sent to a pod.
-    pub(super) fn note(&self, pair: Pair, path: Weak<dyn ReplyPath>, now: Instant) {
+    pub(super) fn note(
+        &self,
+        pair: Pair,
+        path: Weak<dyn ReplyPath>,
+        tenant: impl FnOnce() -> Tenant,
+        now: Instant,
+    ) {
         self.used.store(true, Ordering::Release);
         let mut entries = self.entries.lock();
-        let tidied = entries.tidied;
-        let is_full = entries.paths.len() >= PATHS_MAX;
-        if is_full && tidied.is_none_or(|at| now.saturating_duration_since(at) > TIDY_EVERY) {
-            entries.tidied = Some(now);
-            let lives = |last: &Instant| now.saturating_duration_since(*last) <= IDLE_MAX;
-            entries.paths.retain(|_, (_, last)| lives(last));
+        if let Some(entry) = entries.paths.get_mut(&pair) {
+            (entry.0, entry.1) = (path, now);
+            return;
         }
-        if entries.paths.len() < PATHS_MAX || entries.paths.contains_key(&pair) {
-            entries.paths.insert(pair, (path, now));
+        let tenant = tenant();
+        let mut permit = self.room.try_acquire(&tenant, 1);
+        if permit.is_none()
+            && entries
+                .tidied
+                .is_none_or(|at| now.saturating_duration_since(at) > TIDY_EVERY)
+        {
+            entries.tidied = Some(now);
+            entries
+                .paths
+                .retain(|_, (_, last, _)| now.saturating_duration_since(*last) <= IDLE_MAX);
+            permit = self.room.try_acquire(&tenant, 1);
+        }
+        if let Some(permit) = permit {
+            entries.paths.insert(pair, (path, now, permit));
         }
     }
 
@@ -83,7 +110,7 @@ impl ReplyPaths {
             return None;
         }
         let mut entries = self.entries.lock();
-        let (path, last) = entries.paths.get_mut(&pair)?;
+        let (path, last, _) = entries.paths.get_mut(&pair)?;
         if now.saturating_duration_since(*last) > IDLE_MAX {
             entries.paths.remove(&pair);
             return None;
@@ -99,12 +126,16 @@ mod tests {
 
     #[test]
     fn paths_expire_when_idle_and_are_limited() {
-        let table = ReplyPaths::default();
+        let table = ReplyPaths {
+            room: Pool::new(8),
+            ..ReplyPaths::default()
+        };
+        let greedy = || Tenant::namespace("greedy");
         let now = Instant::now();
         let pod: SocketAddr = "10.128.0.2:53".parse().unwrap();
         let port = || Weak::<UdpSocket>::new();
         assert!(table.path((pod, client(1)), now).is_none());
-        table.note((pod, client(1)), port(), now);
+        table.note((pod, client(1)), port(), greedy, now);
         for (number, after, expect) in [
             (2, 0, false),
             (1, 100, true),
@@ -115,11 +146,18 @@ mod tests {
             let found = table.path((pod, client(number)), at);
             assert_eq!(found.is_some(), expect, "{number} after {after} s");
         }
-        for number in 0..PATHS_MAX as u32 + 10 {
-            table.note((pod, client(number)), port(), now);
+        for number in 0..20 {
+            table.note((pod, client(number)), port(), greedy, now);
         }
-        assert_eq!(table.entries.lock().paths.len(), PATHS_MAX);
-        table.note((pod, client(u32::MAX)), port(), now + 2 * IDLE_MAX);
+        assert_eq!(table.entries.lock().paths.len(), 7);
+        table.note(
+            (pod, client(99)),
+            port(),
+            || Tenant::namespace("quiet"),
+            now,
+        );
+        assert!(table.path((pod, client(99)), now).is_some());
+        table.note((pod, client(u32::MAX)), port(), greedy, now + 2 * IDLE_MAX);
         assert_eq!(
             table.entries.lock().paths.len(),
             1,

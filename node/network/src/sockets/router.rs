@@ -6,6 +6,7 @@ use super::local::LocalSockets;
 use super::replies::ReplyPaths;
 use crate::broker::Brokers;
 use crate::delivery::Delivery;
+use crate::host::Host;
 use crate::netpolicy::NetPolicies;
 use crate::policy::GatewayPorts;
 use crate::relay::Relay;
@@ -13,6 +14,7 @@ use crate::remote::{RemoteTransport, Wire};
 use crate::socket_table::SocketTable;
 use crate::table::ServiceTable;
 use crate::topology::Topology;
+use euston_shares::Pool;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -28,6 +30,9 @@ pub(crate) struct SocketRouter {
     pub(super) links: Links,
     pub(super) brokers: Arc<Brokers>,
     pub(super) relay: Relay,
+    pub(super) host: Arc<Host>,
+    /// The clients of UDP node ports.
+    pub(super) udp_clients: Pool,
 }
 
 impl SocketRouter {
@@ -38,6 +43,7 @@ impl SocketRouter {
         remote: Arc<dyn RemoteTransport>,
         gateway_ports: GatewayPorts,
         brokers: Arc<Brokers>,
+        host: Arc<Host>,
     ) -> Self {
         let Delivery {
             sockets,
@@ -62,6 +68,8 @@ impl SocketRouter {
             gateway_ports,
             local,
             brokers,
+            host,
+            udp_clients: Pool::new(super::node_port::CLIENTS_MAX),
             relay: relay.clone(),
         }
     }

@@ -1,24 +1,27 @@
 //! Session affinity (`sessionAffinity: ClientIP`).
 
 use ahash::AHashMap;
+use euston_shares::{Permit, Pool, Tenant};
 use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-/// Clients of one Service that a node tracks: a few MiB. Further clients also keep their pod, but
+/// Clients that a node tracks for all Services: a few MiB. Further clients also keep their pod, but
 /// without a timeout.
-const CLIENTS_MAX: usize = 65_536;
+pub(super) const CLIENTS_MAX: usize = 131_072;
 /// How often expired sessions are removed while the table is full.
 const TIDY_EVERY: Duration = Duration::from_secs(1);
 
 /// When each client of a Service was last seen.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Sessions(Mutex<Clients>);
 
 #[derive(Debug, Default)]
 struct Clients {
     by_ip: AHashMap<IpAddr, Session>,
     tidied: Option<Instant>,
+    /// A unit for each client.
+    permit: Option<Permit>,
 }
 
 #[derive(Debug)]
@@ -28,6 +31,13 @@ struct Session {
 }
 
 impl Sessions {
+    pub(super) fn new(pool: &Pool, tenant: &Tenant) -> Self {
+        Self(Mutex::new(Clients {
+            permit: pool.try_acquire(tenant, 0),
+            ..Clients::default()
+        }))
+    }
+
     /// The client's session number, which changes when it returns after more than `timeout`. Its
     /// pod is derived from its address and this number, so that nodes agree without coordination.
     pub(super) fn turn(&self, client: IpAddr, timeout: Duration, now: Instant) -> u64 {
@@ -40,16 +50,23 @@ impl Sessions {
             session.last = now;
             return session.turn;
         }
-        let tidied = clients.tidied;
-        if clients.by_ip.len() >= CLIENTS_MAX
-            && tidied.is_none_or(|at| now.saturating_duration_since(at) > TIDY_EVERY)
-        {
-            clients.tidied = Some(now);
-            clients.by_ip.retain(|_, session| !away(session));
+        let Clients {
+            by_ip,
+            tidied,
+            permit: Some(permit),
+        } = &mut *clients
+        else {
+            return 0;
+        };
+        let mut has_room = permit.try_grow(1);
+        if !has_room && tidied.is_none_or(|at| now.saturating_duration_since(at) > TIDY_EVERY) {
+            *tidied = Some(now);
+            by_ip.retain(|_, session| !away(session));
+            permit.shrink(permit.units() - by_ip.len());
+            has_room = permit.try_grow(1);
         }
-        if clients.by_ip.len() < CLIENTS_MAX {
-            let session = Session { last: now, turn: 0 };
-            clients.by_ip.insert(client, session);
+        if has_room {
+            by_ip.insert(client, Session { last: now, turn: 0 });
         }
         0
     }
@@ -61,7 +78,7 @@ mod tests {
 
     #[test]
     fn a_turn_lasts_as_long_as_the_client_keeps_coming() {
-        let sessions = Sessions::default();
+        let sessions = Sessions::new(&Pool::new(8), &Tenant::namespace("a"));
         let begun = Instant::now();
         let timeout = Duration::from_secs(10);
         for (client, at, expect) in [
@@ -82,14 +99,18 @@ mod tests {
 
     #[test]
     fn a_crowd_is_not_remembered_without_end() {
-        let sessions = Sessions::default();
+        let pool = Pool::new(8);
+        let [sessions, quiet] =
+            ["greedy", "quiet"].map(|name| Sessions::new(&pool, &Tenant::namespace(name)));
         let now = Instant::now();
         let timeout = Duration::from_secs(10);
         let client = |number: u32| IpAddr::from(number.to_be_bytes());
-        for number in 0..CLIENTS_MAX as u32 + 10 {
+        for number in 0..20 {
             sessions.turn(client(number), timeout, now);
         }
-        assert_eq!(sessions.0.lock().by_ip.len(), CLIENTS_MAX);
+        assert_eq!(sessions.0.lock().by_ip.len(), 7);
+        quiet.turn(client(0), timeout, now);
+        assert_eq!(quiet.turn(client(0), timeout, now + 2 * timeout), 1);
         sessions.turn(client(u32::MAX), timeout, now + 2 * timeout);
         let left = sessions.0.lock().by_ip.len();
         assert_eq!(left, 1, "those who left made room");

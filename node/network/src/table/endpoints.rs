@@ -2,11 +2,13 @@
 
 use super::canary::{Check, Trial};
 use super::model::{Backend, ServiceDef, SliceDef};
+use super::outlier::Health;
 use crate::hostname::dashed;
 use ahash::{AHashMap, AHashSet, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use tokio::time::Instant;
 
 /// Where an endpoint is, as seen from this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +31,7 @@ pub struct Endpoint {
     /// The pod's hostname, if it has a DNS name of its own.
     pub hostname: Option<Box<str>>,
     in_flight: AtomicUsize,
+    pub(crate) health: Health,
     /// Set once its node has reported that it is an HTTP component, which takes requests instead of
     /// connections.
     pub(crate) takes_requests: AtomicBool,
@@ -233,6 +236,7 @@ impl EndpointSet {
                             place,
                             hostname: backend.hostname.clone(),
                             in_flight: AtomicUsize::new(0),
+                            health: Health::default(),
                             takes_requests: AtomicBool::new(false),
                         }),
                     };
@@ -327,7 +331,8 @@ impl EndpointSet {
 
     /// Picks an endpoint of a port. Of the next two in round-robin order, takes the one with fewer
     /// requests in flight. With affinity, takes the one that the client's session hashes to. With a
-    /// limit of `at_once` requests per pod, prefers one that is below it.
+    /// limit of `at_once` requests per pod, prefers one that is below it. With `avoid_ejected` and
+    /// without affinity, an ejected endpoint is picked only for a trial, or if there is no other.
     pub(crate) fn pick(
         &self,
         port: Option<usize>,
@@ -335,17 +340,21 @@ impl EndpointSet {
         affinity: Option<(IpAddr, u64)>,
         at_once: Option<usize>,
         tried: &Tried,
+        avoid_ejected: bool,
     ) -> Option<Arc<Endpoint>> {
         let port = match port {
             Some(index) => self.ports.get(index)?,
             None => &self.hosts,
         };
-        let pick = |list| port.pick(list, affinity, at_once, tried);
-        if local_only {
-            return pick(&port.local);
-        }
-        // Fall back to endpoints that hints do not prefer.
-        pick(&port.near).or_else(|| pick(&port.all))
+        let choose = |avoid_ejected| {
+            let pick = |list| port.pick(list, affinity, at_once, tried, avoid_ejected);
+            match local_only {
+                true => pick(&port.local),
+                // Fall back to endpoints that hints do not prefer.
+                false => pick(&port.near).or_else(|| pick(&port.all)),
+            }
+        };
+        choose(avoid_ejected).or_else(|| avoid_ejected.then(|| choose(false))?)
     }
 
     /// Some endpoint of a port.
@@ -420,6 +429,7 @@ impl PortEndpoints {
         affinity: Option<(IpAddr, u64)>,
         at_once: Option<usize>,
         tried: &Tried,
+        avoid_ejected: bool,
     ) -> Option<Arc<Endpoint>> {
         if list.is_empty() {
             return None;
@@ -427,10 +437,19 @@ impl PortEndpoints {
         if let Some(client) = affinity {
             return rendezvous(list, client, tried);
         }
-        let start = self.next.fetch_add(1, Ordering::Relaxed);
+        let mut start = self.next.fetch_add(1, Ordering::Relaxed);
+        let is_avoided = |endpoint: &Endpoint| avoid_ejected && endpoint.health.is_ejected();
+        let next = &list[start % list.len()];
+        if is_avoided(next) {
+            if !tried.contains(&next.addr) && next.health.begin_trial(Instant::now()) {
+                return Some(Arc::clone(next));
+            }
+            // Otherwise its successor would get all its turns.
+            start = start.wrapping_add(rand::random_range(1..list.len().max(2)));
+        }
         let mut candidates = (0..list.len())
             .map(|step| &list[(start.wrapping_add(step)) % list.len()])
-            .filter(|endpoint| !tried.contains(&endpoint.addr));
+            .filter(|endpoint| !tried.contains(&endpoint.addr) && !is_avoided(endpoint));
         let load = |endpoint: &Arc<Endpoint>| endpoint.in_flight.load(Ordering::Relaxed);
         if let Some(most) = at_once {
             let free = candidates.clone().find(|one| load(one) < most);

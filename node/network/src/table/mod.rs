@@ -12,22 +12,26 @@ mod endpoints;
 mod model;
 pub mod names;
 mod outage;
+mod outlier;
 mod ports;
 #[cfg(test)]
 mod sim;
 #[cfg(test)]
 mod tests;
+mod window;
 
 pub use activity::ActivitySampler;
 pub(crate) use canary::Trial;
-pub(crate) use demand::{ActiveGuard, ConcurrencyPermit, HeldGuard};
+pub(crate) use demand::{ActiveGuard, HeldGuard};
 pub use demand::{Demand, Load};
 pub(crate) use endpoints::InFlight;
 pub use endpoints::{Endpoint, EndpointSet, Location, Tried};
 pub use model::{Backend, Hints, PortDef, PortRef, ServiceDef, SliceDef};
 pub use outage::LastEndpoint;
+pub(crate) use outlier::Fault;
 pub use ports::HostPort;
 pub(crate) use ports::{NodePort, Use};
+pub(crate) use window::{ConcurrencyPermit, Window};
 
 use crate::standby::WarmStandbys;
 use crate::workload::Workload;
@@ -36,6 +40,7 @@ use ahash::{AHashMap, AHashSet, RandomState};
 use arc_swap::ArcSwap;
 use endpoints::LocalTopology;
 use euston_api::scaling::SCALED_BY;
+use euston_shares::{Pool, Tenant};
 use k8s_openapi::api::core::v1::Service as ApiService;
 use k8s_openapi::api::discovery::v1::EndpointSlice as ApiSlice;
 use parking_lot::Mutex;
@@ -79,6 +84,11 @@ impl Service {
         format!("{}/{}", self.def.namespace, self.def.name)
     }
 
+    /// The holder of the shares that its external clients use.
+    pub(crate) fn tenant(&self) -> Tenant {
+        Tenant::application(self.def.namespace.clone(), self.def.name.clone())
+    }
+
     /// The position of a TCP port of the Service; `None` for a port that it does not have.
     pub fn port_index(&self, port: u16) -> Option<usize> {
         self.def.ports.iter().position(|p| p.port == port && !p.udp)
@@ -103,7 +113,7 @@ impl Service {
         client: Option<IpAddr>,
         tried: &Tried,
     ) -> Option<Arc<Endpoint>> {
-        self.pick_in(&self.set.load(), port, scope, client, tried)
+        self.pick_in(&self.set.load(), port, scope, client, tried, false)
     }
 
     /// The same for an HTTP request, which a running rollout check may send to its canary. The caller then finishes the trial.
@@ -124,7 +134,7 @@ impl Service {
             }
             trial = Some(begun);
         }
-        Some((self.pick_in(&set, port, scope, client, tried)?, trial))
+        Some((self.pick_in(&set, port, scope, client, tried, true)?, trial))
     }
 
     /// Whether the traffic policy keeps a request on this node.
@@ -143,13 +153,21 @@ impl Service {
         scope: Scope,
         client: Option<IpAddr>,
         tried: &Tried,
+        avoid_ejected: bool,
     ) -> Option<Arc<Endpoint>> {
         let affinity = client.zip(self.def.affinity).map(|(client, timeout)| {
             let turn = self.sessions.turn(client, timeout, Instant::now());
             (client, turn)
         });
         let at_once = self.def.at_once;
-        set.pick(port, self.is_local(scope), affinity, at_once, tried)
+        set.pick(
+            port,
+            self.is_local(scope),
+            affinity,
+            at_once,
+            tried,
+            avoid_ejected,
+        )
     }
 
     /// The pods of a headless Service with this hostname: mostly one, or none.
@@ -231,7 +249,10 @@ pub struct ServiceTable {
     /// The Services that scale with their requests and had some lately.
     busy: Mutex<AHashSet<Key>>,
     unattended: Mutex<Vec<ActiveGuard>>,
+    held_requests: euston_shares::Pool,
     standbys: WarmStandbys,
+    /// The clients of Services with session affinity.
+    sessions: Pool,
     /// The node cannot reach the control plane.
     offline: AtomicBool,
     read_only: AtomicBool,
@@ -256,7 +277,9 @@ impl ServiceTable {
             checked: ArcSwap::default(),
             busy: Mutex::default(),
             unattended: Mutex::default(),
+            held_requests: euston_shares::Pool::new(demand::NODE_HELD_MAX),
             standbys: WarmStandbys::default(),
+            sessions: Pool::new(affinity::CLIENTS_MAX),
             offline: AtomicBool::new(false),
             read_only: AtomicBool::new(false),
             reaches_host: AtomicBool::new(false),
@@ -298,6 +321,7 @@ impl ServiceTable {
                 && let Some(demand) = service.demand()
             {
                 demand.set_workload(Workload::of_scaler(&namespace, by));
+                demand.read_request_timeout(annotations);
             }
         }
     }
@@ -339,7 +363,12 @@ impl ServiceTable {
             demand: def.scales.then(|| counted.unwrap_or_default()),
             sessions: sessions
                 .filter(|_| def.affinity.is_some())
-                .unwrap_or_default(),
+                .unwrap_or_else(|| {
+                    Arc::new(Sessions::new(
+                        &self.sessions,
+                        &Tenant::application(def.namespace.clone(), def.name.clone()),
+                    ))
+                }),
             def: Arc::new(def),
             set: ArcSwap::from_pointee(set),
             changed: Notify::new(),

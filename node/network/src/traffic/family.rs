@@ -1,7 +1,9 @@
 //! A bounded set of series that expire. Updating an existing series takes no lock.
 
+use crate::workload::Workload;
 use ahash::RandomState;
 use arc_swap::ArcSwap;
+use euston_shares::{Permit, Pool, Tenant};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -12,7 +14,7 @@ type Map<S> = imbl::GenericHashMap<u64, Arc<S>, RandomState, imbl::shared_ptr::D
 pub(super) struct Family<L, const N: usize> {
     series: ArcSwap<Map<Series<L, N>>>,
     writer: Mutex<()>,
-    series_max: usize,
+    room: Pool,
     /// A series is removed when it has not changed for this many marks.
     idle_marks_max: u32,
 }
@@ -21,6 +23,7 @@ struct Series<L, const N: usize> {
     labels: L,
     counters: [AtomicU64; N],
     marks: Mutex<Marks<N>>,
+    _room: Option<Permit>,
 }
 
 /// The counters at the last two marks.
@@ -43,22 +46,35 @@ impl<L, const N: usize> Series<L, N> {
 }
 
 impl<L: Clone, const N: usize> Family<L, N> {
+    /// One namespace may have `series_max` series.
     pub(super) fn new(series_max: usize, idle_marks_max: u32) -> Self {
         Self {
             series: ArcSwap::default(),
             writer: Mutex::default(),
-            series_max,
+            room: Pool::new(series_max + series_max.div_ceil(7)),
             idle_marks_max,
         }
     }
 
-    /// Adds to counters, given by index. Returns false, and does nothing, if the series is new and the family is full.
-    pub(super) fn add(&self, key: u64, labels: impl Fn() -> L, amounts: &[(usize, u64)]) -> bool {
+    /// Adds to counters, given by index. Returns false, and does nothing, if the series is new and the namespace of
+    /// `owner` has used its share.
+    pub(super) fn add(
+        &self,
+        key: u64,
+        owner: &Workload,
+        labels: impl Fn() -> L,
+        amounts: &[(usize, u64)],
+    ) -> bool {
         let all = self.series.load();
         match all.get(&key) {
             Some(series) => series.add(amounts),
-            None if all.len() >= self.series_max => return false,
-            None => self.insert(key, labels(), amounts),
+            None => match self
+                .room
+                .try_acquire(&Tenant::namespace(owner.parts()[0]), 1)
+            {
+                None => return false,
+                room => self.insert(key, labels(), amounts, room),
+            },
         }
         true
     }
@@ -67,16 +83,17 @@ impl<L: Clone, const N: usize> Family<L, N> {
     pub(super) fn overflow(&self, labels: impl Fn() -> L, amounts: &[(usize, u64)]) {
         match self.series.load().get(&0) {
             Some(series) => series.add(amounts),
-            None => self.insert(0, labels(), amounts),
+            None => self.insert(0, labels(), amounts, None),
         }
     }
 
     #[cold]
-    fn insert(&self, key: u64, labels: L, amounts: &[(usize, u64)]) {
+    fn insert(&self, key: u64, labels: L, amounts: &[(usize, u64)], room: Option<Permit>) {
         let _writer = self.writer.lock();
         let mut all = Map::clone(&self.series.load());
         let series = all.entry(key).or_insert_with(|| {
             Arc::new(Series {
+                _room: room,
                 labels,
                 counters: [const { AtomicU64::new(0) }; N],
                 marks: Mutex::new(Marks {

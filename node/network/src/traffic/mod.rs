@@ -25,6 +25,8 @@ pub const DURATION_BOUNDS_MICROS: [u64; 13] = [
     5_000_000, 10_000_000,
 ];
 
+// The limits are those of one namespace. A seventh more is left for the others.
+
 /// Workloads with series, about 22 samples each. Others are added to the overflow series.
 const WORKLOADS_MAX: usize = 2_000;
 /// Pairs of caller and callee. Others are added to the overflow series.
@@ -40,7 +42,8 @@ const IDLE_MARKS_MAX: u32 = 30;
 const BUCKETS: usize = 5;
 const MICROS: usize = BUCKETS + DURATION_BOUNDS_MICROS.len() + 1;
 const COLD_STARTS: usize = MICROS + 1;
-const TRAPS: usize = COLD_STARTS + 1;
+const OUTLIER_FAILURES: usize = COLD_STARTS + 1;
+const TRAPS: usize = OUTLIER_FAILURES + 1;
 
 /// The request counters of one node.
 pub struct Traffic {
@@ -83,6 +86,8 @@ pub struct WorkloadCounts {
     pub cold_starts: u64,
     /// Requests on which the guest trapped.
     pub traps: u64,
+    /// Failures that ejected an endpoint from load balancing, or kept it ejected.
+    pub outlier_failures: u64,
     /// Requests by pod. Only recent counts have them.
     pub pods: BTreeMap<Arc<str>, u64>,
 }
@@ -129,7 +134,7 @@ impl Traffic {
     }
 
     fn add(&self, to: &Workload, amounts: &[(usize, u64)]) {
-        if !self.workloads.add(to.key, || to.clone(), amounts) {
+        if !self.workloads.add(to.key, to, || to.clone(), amounts) {
             self.workloads.overflow(overflow, amounts);
         }
     }
@@ -143,12 +148,21 @@ impl Traffic {
 
     fn pod_request(&self, to: &Workload, pod: &Arc<str>) {
         let key = HASHER.hash_one((to.key, pod));
-        self.pods.add(key, || (to.clone(), pod.clone()), &[(0, 1)]);
+        self.pods
+            .add(key, to, || (to.clone(), pod.clone()), &[(0, 1)]);
     }
 
     fn call(&self, from: &Workload, to: &Workload, status: StatusCode) {
         let (key, amounts) = (HASHER.hash_one((from.key, to.key)), [(class(status), 1)]);
-        if !self.calls.add(key, || (from.clone(), to.clone()), &amounts) {
+        let owner = if from.key == self.ingress.key {
+            to
+        } else {
+            from
+        };
+        if !self
+            .calls
+            .add(key, owner, || (from.clone(), to.clone()), &amounts)
+        {
             self.calls.overflow(|| (overflow(), overflow()), &amounts);
         }
     }
@@ -156,7 +170,10 @@ impl Traffic {
     fn external_call(&self, from: &Workload, host: &str, status: StatusCode) {
         let labels = || (from.clone(), Workload::new("", "External", host));
         let key = HASHER.hash_one((from.key, host));
-        if !self.external_calls.add(key, labels, &[(class(status), 1)]) {
+        if !self
+            .external_calls
+            .add(key, from, labels, &[(class(status), 1)])
+        {
             self.call(from, &Workload::new("", "External", "other"), status);
         }
     }
@@ -174,6 +191,7 @@ impl Traffic {
                 duration: Duration::from_micros(values[MICROS]),
                 cold_starts: values[COLD_STARTS],
                 traps: values[TRAPS],
+                outlier_failures: values[OUTLIER_FAILURES],
                 ..WorkloadCounts::default()
             };
             snapshot.workloads.insert(workload, counts);
@@ -254,5 +272,13 @@ mod tests {
             3
         );
         assert_eq!(calls[&(overflow(), overflow())][1], 7);
+
+        let quiet = Workload::new("quiet", "Deployment", "web");
+        traffic.request(&quiet, StatusCode::OK, Duration::ZERO);
+        traffic.call(&traffic.ingress, &quiet, StatusCode::OK);
+        traffic.external_call(&quiet, "a.example", StatusCode::OK);
+        let after = traffic.read(false, Instant::now());
+        assert!(after.workloads.contains_key(&quiet));
+        assert_eq!(after.calls.len(), calls.len() + 2);
     }
 }

@@ -261,6 +261,14 @@ impl Observer {
         }
     }
 
+    /// Counts a failure that ejected an endpoint or kept it ejected.
+    pub(crate) fn count_outlier_failure(&self, service: &Service) {
+        if self.traffic.is_enabled() {
+            self.traffic
+                .add(&workload_of(service), &[(super::OUTLIER_FAILURES, 1)]);
+        }
+    }
+
     /// Counts a request that a pod sent out of the cluster.
     pub(crate) fn count_external(
         &self,

@@ -1,23 +1,26 @@
 //! Sends requests to the pods of one other node.
 
 use super::body::{self, Rest};
+use super::buffers::{Buffers, Charge};
 use super::driver::Driver;
 use super::frame::{self, Content};
 use super::http2::{self, WireError};
-use super::link::Link;
+use super::link::{BACKLOG_BYTES_MAX, Link, StreamReader};
 use super::outcome::{Failure, REPLAY_BYTES_MAX};
 use super::state::Role;
-use crate::body::Body;
+use crate::body::{Body, holding, shed};
 use crate::error::chain;
+use crate::extensions::tenant;
 use crate::handler::Undelivered;
 use crate::remote::Wire;
 use async_trait::async_trait;
+use euston_shares::{Pool, Tenant};
 use http::{Request, Response};
 use http_body::Body as _;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -33,6 +36,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const DECLINED_FOR: Duration = Duration::from_secs(30);
 /// The largest request head on a link, which is also the limit of an agent's HTTP/2 server.
 const HEAD_BYTES_MAX: usize = 80 << 10;
+/// The links to one node. Released nodes accept no more streams on one link, so a full link is followed by another.
+const LINKS_MAX: usize = 64;
+/// The requests to one node that tenants share, after the first half of the first link.
+const REQUESTS_MAX: usize = 32_768;
+/// A request counts once more for each this many bytes of its first frame, so that a share also limits the links' backlog.
+const BYTES_PER_REQUEST: usize = LINKS_MAX * BACKLOG_BYTES_MAX / REQUESTS_MAX;
+/// The streams of an HTTP/2 connection to a released node.
+const POSTS_MAX: usize = 1000;
+const NO_ROOM: &str = "the application or its namespace has too many requests to the pod's node";
 
 /// Reaches the agent of one node, with mutual authentication.
 #[async_trait]
@@ -75,8 +87,18 @@ impl Status {
 pub struct Tunnel {
     connector: Arc<dyn Connector>,
     runtime: Handle,
-    status: watch::Sender<Status>,
+    links: [OnceLock<watch::Sender<Status>>; LINKS_MAX],
+    requests: Pool,
+    posts: Pool,
+    buffers: Arc<Buffers>,
     closed: CancellationToken,
+}
+
+/// Why a request got no stream.
+enum Unopened {
+    NoRoom,
+    NeedsHttp2,
+    Unreachable,
 }
 
 impl Drop for Tunnel {
@@ -91,7 +113,10 @@ impl Tunnel {
         Self {
             connector,
             runtime,
-            status: watch::Sender::new(Status::Disconnected),
+            links: [const { OnceLock::new() }; LINKS_MAX],
+            requests: Pool::new(REQUESTS_MAX),
+            posts: Pool::new(POSTS_MAX),
+            buffers: Arc::default(),
             closed: CancellationToken::new(),
         }
     }
@@ -102,7 +127,7 @@ impl Tunnel {
     }
 
     /// Sends a request to a pod of the node. Bodies stream in both directions; dropping the future
-    /// or the response's body cancels the exchange.
+    /// or the response's body cancels the exchange. A request beyond its tenant's share gets 503.
     ///
     /// # Errors
     /// [`Undelivered::Refused`] with the whole request if it can be retried: its body is still
@@ -112,40 +137,54 @@ impl Tunnel {
         to: SocketAddr,
         request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {
-        let mut status = self.status.borrow().clone();
-        if !status.is_usable() {
-            status = Box::pin(self.connect()).await;
-        }
-        let link = match status {
-            Status::Connected(link) => link,
-            Status::Declined(_) => return Box::pin(self.post(to, request)).await,
-            Status::Disconnected | Status::Connecting => {
-                return Err(Failure::Unreachable.undelivered(to, request.map(Some)));
-            }
-        };
+        let tenant = tenant(&request);
         let (head, body) = request.into_parts();
         let (content, rest) = match read_ahead(body).await {
             Ok(read) => read,
             Err(failure) => return Err(failure.undelivered(to, Request::from_parts(head, None))),
         };
         let mut frame = frame::request(to, &head, &content);
-        let opened = match frame.len() - content.data.len() <= HEAD_BYTES_MAX {
-            true => link.open(&mut frame, &content),
-            false => None,
+        let fits = frame.len() - content.data.len() <= HEAD_BYTES_MAX;
+        // While the first link is half empty, requests are not counted.
+        let uncounted = match &*self.link(0).borrow() {
+            Status::Connected(link) if fits => {
+                link.open(&mut frame, &content, 2, || self.charge(&tenant))
+            }
+            _ => None,
+        };
+        let opened = match uncounted {
+            Some(reader) => Ok(reader),
+            None if fits => Box::pin(self.open_counted(&mut frame, &content, &tenant)).await,
+            None => Err(Unopened::NeedsHttp2),
         };
         drop(frame);
-        let Some((reader, writer)) = opened else {
-            let body = body::join(content, rest.map(Rest::Local));
-            return Box::pin(self.post(to, Request::from_parts(head, body))).await;
+        let mut reader = match opened {
+            Ok(reader) => reader,
+            Err(unopened) => {
+                let request = Request::from_parts(head, body::join(content, rest.map(Rest::Local)));
+                return match unopened {
+                    Unopened::NoRoom => Ok(shed(NO_ROOM)),
+                    Unopened::NeedsHttp2 => Box::pin(self.post(to, request)).await,
+                    Unopened::Unreachable => {
+                        Err(Failure::Unreachable.undelivered(to, request.map(Some)))
+                    }
+                };
+            }
         };
-        if let Some((writer, rest)) = writer.zip(rest) {
+        if let Some(rest) = rest {
+            let (writer, permit) = (reader.writer(tenant), reader.permit.clone());
             // The body may continue after the response has begun.
             tokio::spawn(async move {
                 writer.until_stopped(pin!(body::send(&writer, rest))).await;
+                drop(permit);
             });
         }
         match reader.head().await {
             Ok(response) => Ok(response.map(|content| {
+                // The request has left the backlog.
+                if let Some(permit) = reader.permit.as_mut().and_then(Arc::get_mut) {
+                    permit.shrink(permit.units() - 1);
+                }
                 let rest = (!content.is_complete).then_some(Rest::Remote(reader));
                 body::join(content, rest)
             })),
@@ -156,13 +195,55 @@ impl Tunnel {
         }
     }
 
+    fn link(&self, index: usize) -> &watch::Sender<Status> {
+        self.links[index].get_or_init(|| watch::Sender::new(Status::Disconnected))
+    }
+
+    /// Opens a stream within the tenant's share, on the first link that has room.
+    async fn open_counted(
+        &self,
+        frame: &mut [u8],
+        content: &Content,
+        tenant: &Tenant,
+    ) -> Result<StreamReader, Unopened> {
+        let permit = self
+            .requests
+            .try_acquire(tenant, 1 + frame.len() / BYTES_PER_REQUEST);
+        let permit = permit
+            .filter(|_| self.buffers.has_room(tenant))
+            .ok_or(Unopened::NoRoom)?;
+        for index in 0..LINKS_MAX {
+            let mut status = self.link(index).borrow().clone();
+            if !status.is_usable() {
+                status = self.connect(self.link(index)).await;
+            }
+            let link = match status {
+                Status::Connected(link) => link,
+                Status::Declined(_) => return Err(Unopened::NeedsHttp2),
+                Status::Disconnected | Status::Connecting => return Err(Unopened::Unreachable),
+            };
+            if let Some(mut reader) = link.open(frame, content, 1, || self.charge(tenant)) {
+                reader.permit = Some(Arc::new(permit));
+                return Ok(reader);
+            }
+        }
+        Err(Unopened::NoRoom)
+    }
+
+    fn charge(&self, tenant: &Tenant) -> Charge {
+        Charge::new(self.buffers.clone(), tenant.clone())
+    }
+
     /// Sends a request over HTTP/2.
     async fn post(
         &self,
         to: SocketAddr,
         request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {
-        http2::exchange(to, request, |request| async {
+        let Some(permit) = self.posts.try_acquire(&tenant(&request), 1) else {
+            return Ok(shed(NO_ROOM));
+        };
+        let exchange = http2::exchange(to, request, |request| async {
             let why = || "the node is lost".to_owned();
             if self.closed.is_cancelled() {
                 return Err(WireError::NotConnected(why()));
@@ -172,14 +253,14 @@ impl Tunnel {
                 .run_until_cancelled(self.connector.post(request))
                 .await;
             sent.unwrap_or_else(|| Err(WireError::Broken(why())))
-        })
-        .await
+        });
+        Ok(exchange.await?.map(|body| holding(body, permit)))
     }
 
     /// Waits for one attempt to connect, which concurrent callers share.
-    async fn connect(&self) -> Status {
-        let mut status = self.status.subscribe();
-        let is_first = self.status.send_if_modified(|status| {
+    async fn connect(&self, link: &watch::Sender<Status>) -> Status {
+        let mut status = link.subscribe();
+        let is_first = link.send_if_modified(|status| {
             let is_needed = !matches!(status, Status::Connecting) && !status.is_usable();
             if is_needed {
                 *status = Status::Connecting;
@@ -188,8 +269,7 @@ impl Tunnel {
         });
         if is_first {
             let (connector, closed) = (self.connector.clone(), self.closed.clone());
-            self.runtime
-                .spawn(run(connector, self.status.clone(), closed));
+            self.runtime.spawn(run(connector, link.clone(), closed));
         }
         if matches!(*status.borrow_and_update(), Status::Connecting) {
             // The attempt has its own timeout, unless its runtime has stopped.

@@ -3,7 +3,7 @@
 use super::frame::{Control, Decoder};
 use super::link::{Link, Output};
 use super::state::{Accepted, State};
-use crate::framing::KEEP_ALIVE;
+use crate::framing::{HEADER_BYTES, KEEP_ALIVE};
 use crate::remote::Wire;
 use bytes::BytesMut;
 use std::future::poll_fn;
@@ -64,16 +64,14 @@ impl Driver {
         loop {
             match poll_fn(|cx| self.0.poll_output(cx)).await {
                 Output::Write => {}
-                // Tokio resumes the task once its thread has no other task that is ready.
-                Output::Batch => tokio::task::yield_now().await,
                 Output::Finished => return output.shutdown().await,
             }
             let room = self.0.take_output(&mut buffer);
             output.write_all(&buffer).await?;
             output.flush().await?;
-            self.0.release_room(room);
-            // Only pings or credit: the link is idle, and needs no large buffer.
-            if room == 0 && buffer.capacity() > IDLE_BYTES_MAX {
+            drop(room);
+            // Only a ping: the link is idle, and needs no large buffer.
+            if buffer.len() == HEADER_BYTES && buffer.capacity() > IDLE_BYTES_MAX {
                 buffer = BytesMut::new();
             }
             buffer.clear();

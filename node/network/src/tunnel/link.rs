@@ -2,11 +2,13 @@
 //!
 //! Tasks append frames to one buffer. The driver writes all of them with one system call.
 
+use super::buffers::Charge;
 use super::frame::{Content, FRAME_BYTES_MAX};
 use super::outcome::Failure;
-use super::state::{Interrupted, Received, Role, State};
+use super::state::{Interrupted, Received, Role, STREAMS_MAX, State};
 use crate::framing::HEADER_BYTES;
 use bytes::BytesMut;
+use euston_shares::{Permit, Pool, Tenant};
 use http::Response;
 use parking_lot::Mutex;
 use std::future::poll_fn;
@@ -14,12 +16,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// The bytes of messages that wait to be written. Further senders wait, in the order of arrival.
+/// The bytes of responses and bodies that wait to be written, beyond the first batch. Further senders wait, and the tenant
+/// with the fewest goes first.
 const ROOM_BYTES: usize = 512 << 10;
-const _: () = assert!(FRAME_BYTES_MAX <= ROOM_BYTES);
+/// A link with this many unwritten bytes takes no request.
+pub(super) const BACKLOG_BYTES_MAX: usize = 2 << 20;
 /// The most data in one frame, so that streams take turns.
 const DATA_BYTES_MAX: usize = 16 << 10;
 /// A batch is written once it has this size or age, even if more senders are ready to run.
@@ -29,23 +32,29 @@ const BATCH_AGE: Duration = Duration::from_micros(500);
 /// One side of a link.
 pub(super) struct Link {
     shared: Mutex<Shared>,
-    room: Semaphore,
+    room: Pool,
 }
 
 struct Shared {
     state: State,
     /// The room that the output occupies.
-    reserved: usize,
+    reserved: Vec<Permit>,
     driver: Option<Waker>,
-    /// Since when the driver has been collecting a batch.
-    batching: Option<Instant>,
+    batch: Batch,
+}
+
+/// The output that has not been taken.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Batch {
+    None,
+    /// Other streams may add to it. It began at this time.
+    Open(Instant),
+    Complete,
 }
 
 /// The driver's next step.
 pub(super) enum Output {
     Write,
-    /// Let the other streams run, and then write.
-    Batch,
     /// Close the connection.
     Finished,
 }
@@ -54,32 +63,41 @@ impl Link {
     pub(super) fn new(role: Role) -> Arc<Self> {
         let shared = Shared {
             state: State::new(role),
-            reserved: 0,
+            reserved: Vec::new(),
             driver: None,
-            batching: None,
+            batch: Batch::None,
         };
         Arc::new(Self {
             shared: Mutex::new(shared),
-            room: Semaphore::new(ROOM_BYTES),
+            room: Pool::new(ROOM_BYTES),
         })
     }
 
     /// Changes the state, and wakes the tasks that the change concerns.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        self.update_reserved(0, change)
+        self.update_reserved(None, change)
     }
 
-    fn update_reserved<T>(&self, reserved: usize, change: impl FnOnce(&mut State) -> T) -> T {
+    fn update_reserved<T>(
+        &self,
+        mut room: Option<Permit>,
+        change: impl FnOnce(&mut State) -> T,
+    ) -> T {
         let mut guard = self.shared.lock();
         let shared = &mut *guard;
         let state = &mut shared.state;
         let before = state.output.len();
         let result = change(state);
-        shared.reserved += reserved;
-        let has_grown = reserved > 0 || state.output.len() > before;
-        let is_due =
-            |since: Instant| state.output.len() >= BATCH_BYTES || since.elapsed() >= BATCH_AGE;
-        if has_grown && shared.batching.is_none_or(is_due) || state.is_finished() {
+        let has_grown = state.output.len() > before;
+        if has_grown {
+            shared.reserved.extend(room.take());
+            if let Batch::Open(since) = shared.batch
+                && (state.output.len() >= BATCH_BYTES || since.elapsed() >= BATCH_AGE)
+            {
+                shared.batch = Batch::Complete;
+            }
+        }
+        if has_grown && !matches!(shared.batch, Batch::Open(_)) || state.is_finished() {
             state.wakeups.add(&mut shared.driver);
         }
         let wakeups = std::mem::take(&mut state.wakeups);
@@ -89,68 +107,105 @@ impl Link {
     }
 
     /// Waits for room, and lets `append` add this many bytes to the output.
-    async fn send<T>(
+    async fn send(
         &self,
+        tenant: &Tenant,
         bytes: usize,
-        append: impl FnOnce(&mut State) -> Result<T, Interrupted>,
-    ) -> Result<T, Interrupted> {
+        mut append: impl FnMut(&mut State) -> Result<(), Interrupted>,
+    ) -> Result<(), Interrupted> {
         if bytes > FRAME_BYTES_MAX {
             return Err(Interrupted);
         }
-        let room = self.room.acquire_many(bytes as u32).await;
-        room.map_err(|_| Interrupted)?.forget();
-        self.update_reserved(bytes, append)
+        if let Some(sent) =
+            self.update(|state| (state.output.len() < BATCH_BYTES).then(|| append(state)))
+        {
+            return sent;
+        }
+        // No more than a busy namespace leaves, or a large frame could wait forever.
+        let room = self.room.acquire(tenant, bytes.min(ROOM_BYTES / 8)).await;
+        self.update_reserved(Some(room), append)
     }
 
-    /// Opens a stream with an encoded request. It has a writer unless `content` is complete. Returns
-    /// `None`, and sends nothing, if the link is full or closing.
+    /// Opens a stream with an encoded request, if the link then is at most `1 / divisor` full. Returns `None`, and sends nothing,
+    /// otherwise or if the link is closing.
     ///
     /// It does not wait for room. A guest that stops polling its calls would keep the room that they were granted meanwhile.
     pub(super) fn open(
-        self: Arc<Self>,
+        self: &Arc<Self>,
         request: &mut [u8],
         content: &Content,
-    ) -> Option<(StreamReader, Option<StreamWriter>)> {
-        let bytes = Some(request.len()).filter(|bytes| *bytes <= FRAME_BYTES_MAX)?;
-        self.room.try_acquire_many(bytes as u32).ok()?.forget();
-        let id = self.update_reserved(bytes, |state| state.open(request, content))?;
-        let writer = (!content.is_complete).then(|| StreamWriter::new(self.clone(), id));
-        Some((StreamReader::new(self, id), writer))
+        divisor: usize,
+        charge: impl FnOnce() -> Charge,
+    ) -> Option<StreamReader> {
+        let id = self.update(|state| {
+            if state.stream_count() >= STREAMS_MAX / divisor
+                || state.output.len() + request.len() > BACKLOG_BYTES_MAX / divisor
+            {
+                return None;
+            }
+            let id = state.open(request, content)?;
+            state.charge(id, charge());
+            Some(id)
+        })?;
+        Some(StreamReader::new(self.clone(), id))
     }
 
     /// Ready when the driver has something to do.
-    pub(super) fn poll_output(&self, cx: &Context<'_>) -> Poll<Output> {
+    pub(super) fn poll_output(self: &Arc<Self>, cx: &Context<'_>) -> Poll<Output> {
         let mut shared = self.shared.lock();
         shared.driver = Some(cx.waker().clone());
-        if shared.state.output.is_empty() && shared.reserved == 0 {
-            return match shared.state.is_finished() {
-                true => Poll::Ready(Output::Finished),
-                false => Poll::Pending,
-            };
+        let bytes = shared.state.output.len();
+        match shared.batch {
+            _ if bytes == 0 && shared.state.is_finished() => Poll::Ready(Output::Finished),
+            _ if bytes == 0 => Poll::Pending,
+            Batch::None if shared.state.stream_count() > 1 && bytes < BATCH_BYTES => {
+                let since = Instant::now();
+                shared.batch = Batch::Open(since);
+                drop(shared);
+                let (link, mut seen) = (self.clone(), 0);
+                tokio::spawn(poll_fn(move |cx| link.poll_batch(since, &mut seen, cx)));
+                Poll::Pending
+            }
+            Batch::Open(_) => Poll::Pending,
+            Batch::None | Batch::Complete => Poll::Ready(Output::Write),
         }
-        if shared.state.stream_count() > 1 && shared.state.output.len() < BATCH_BYTES {
-            shared.batching = Some(Instant::now());
-            return Poll::Ready(Output::Batch);
+    }
+
+    /// Goes to the back of the run queue until a whole pass adds nothing to the batch, and then completes it. Tokio's `yield_now`
+    /// would return at the next check for I/O, which the guests' threads make after every few tasks. This is a task of its own,
+    /// so that the driver can read meanwhile, and be woken for a batch that is due.
+    fn poll_batch(&self, since: Instant, seen: &mut usize, cx: &Context<'_>) -> Poll<()> {
+        let mut shared = self.shared.lock();
+        if shared.batch != Batch::Open(since) {
+            return Poll::Ready(());
         }
-        Poll::Ready(Output::Write)
+        let bytes = shared.state.output.len();
+        if std::mem::replace(seen, bytes) < bytes && since.elapsed() < BATCH_AGE {
+            drop(shared);
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        shared.batch = Batch::Complete;
+        let driver = shared.driver.take();
+        drop(shared);
+        if let Some(driver) = driver {
+            driver.wake();
+        }
+        Poll::Ready(())
     }
 
     /// Exchanges an empty buffer for the output. Returns the room to release once that is written.
-    pub(super) fn take_output(&self, buffer: &mut BytesMut) -> usize {
+    pub(super) fn take_output(&self, buffer: &mut BytesMut) -> Vec<Permit> {
         let mut shared = self.shared.lock();
-        (shared.driver, shared.batching) = (None, None);
+        (shared.driver, shared.batch) = (None, Batch::None);
         std::mem::swap(&mut shared.state.output, buffer);
         std::mem::take(&mut shared.reserved)
     }
 
-    pub(super) fn release_room(&self, bytes: usize) {
-        self.room.add_permits(bytes);
-    }
-
     /// Interrupts all streams.
     pub(super) fn close(&self) {
-        self.room.close();
         self.update(State::close);
+        self.take_output(&mut BytesMut::new());
     }
 }
 
@@ -158,11 +213,22 @@ impl Link {
 pub(super) struct StreamReader {
     link: Arc<Link>,
     id: u32,
+    /// The stream's part of its tenant's share of the tunnel.
+    pub(super) permit: Option<Arc<Permit>>,
 }
 
 impl StreamReader {
     pub(super) fn new(link: Arc<Link>, id: u32) -> Self {
-        Self { link, id }
+        Self {
+            link,
+            id,
+            permit: None,
+        }
+    }
+
+    /// The other direction of a request whose content is incomplete.
+    pub(super) fn writer(&self, tenant: Tenant) -> StreamWriter {
+        StreamWriter::new(self.link.clone(), self.id, tenant)
     }
 
     /// Waits for the response's head.
@@ -185,11 +251,12 @@ impl Drop for StreamReader {
 pub(super) struct StreamWriter {
     link: Arc<Link>,
     id: u32,
+    tenant: Tenant,
 }
 
 impl StreamWriter {
-    pub(super) fn new(link: Arc<Link>, id: u32) -> Self {
-        Self { link, id }
+    pub(super) fn new(link: Arc<Link>, id: u32, tenant: Tenant) -> Self {
+        Self { link, id, tenant }
     }
 
     /// Sends an encoded frame that contains `data_bytes` of the body.
@@ -199,7 +266,7 @@ impl StreamWriter {
         data_bytes: usize,
         is_last: bool,
     ) -> Result<(), Interrupted> {
-        let sending = self.link.send(frame.len(), |state| {
+        let sending = self.link.send(&self.tenant, frame.len(), |state| {
             state.send(self.id, &mut frame, data_bytes, is_last)
         });
         sending.await
@@ -213,9 +280,10 @@ impl StreamWriter {
             let (now, later) = data.split_at(data.len().min(credit).min(DATA_BYTES_MAX));
             let bytes = HEADER_BYTES + now.len();
             self.link
-                .send(bytes, |state| state.send_data(self.id, now))
+                .send(&self.tenant, bytes, |state| state.send_data(self.id, now))
                 .await?;
             data = later;
+            tokio::task::coop::consume_budget().await;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Serves the requests of a link that another node has opened.
 
 use super::body::{self, Rest};
+use super::buffers::{Buffers, Charge};
 use super::driver::Driver;
 use super::frame::{self, FRAME_BYTES_MAX};
 use super::link::{Link, StreamReader, StreamWriter};
@@ -8,6 +9,7 @@ use super::outcome::Failure;
 use super::state::{Accepted, Interrupted, Role, State};
 use crate::body::{Body, empty};
 use crate::delivery::Delivery;
+use crate::extensions::sender;
 use crate::message::strip_hop_by_hop;
 use crate::remote::Wire;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
@@ -27,22 +29,32 @@ const DRAIN_MAX: Duration = Duration::from_secs(30);
 /// request, so on the link's task it would delay all other requests, and use only one core.
 pub(crate) async fn serve_link(
     delivery: Arc<Delivery>,
+    buffers: Arc<Buffers>,
     wire: Box<dyn Wire>,
     shutdown: CancellationToken,
 ) {
     let link = Link::new(Role::Server);
     let accept = |id, (to, request): Accepted| {
-        let writer = StreamWriter::new(link.clone(), id);
+        let is_complete = request.body().is_complete;
         let request = request.map(|content| {
             let rest =
                 (!content.is_complete).then(|| Rest::Remote(StreamReader::new(link.clone(), id)));
             body::join(content, rest)
         });
-        let delivery = delivery.clone();
-        tokio::spawn(async move {
+        let tenant = sender(&request).tenant_or(|| delivery.policies.peer(to.ip()).tenant());
+        if !is_complete {
+            link.update(|state| state.charge(id, Charge::new(buffers.clone(), tenant.clone())));
+        }
+        let (delivery, writer) = (
+            delivery.clone(),
+            StreamWriter::new(link.clone(), id, tenant),
+        );
+        // Spawning moves the future several times, and it has kilobytes. Allocating first lets the compiler build it in place.
+        let task = Box::write(Box::new_uninit(), async move {
             let responding = pin!(respond(&delivery, to, request, &writer));
             writer.until_stopped(responding).await;
         });
+        tokio::spawn(Box::into_pin(task));
     };
     let drain = async {
         shutdown.cancelled().await;

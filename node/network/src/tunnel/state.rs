@@ -1,8 +1,9 @@
 //! The streams of a link and their flow control, without I/O.
 //!
 //! Each direction of a stream has its own window, so a reader that stalls blocks only its own
-//! stream. A window grows as its data is read, within a budget for the link.
+//! stream. A window grows as its data is read, within its tenant's share.
 
+use super::buffers::Charge;
 use super::frame::{self, Content, Control, Frame, WINDOW_INITIAL};
 use super::outcome::Failure;
 use crate::framing::{self, invalid};
@@ -18,11 +19,9 @@ use std::task::{Context, Poll, Waker};
 pub(super) const STREAMS_MAX: usize = 1024;
 /// The largest window of a stream.
 pub(super) const WINDOW_MAX: usize = 1 << 20;
-/// The bytes by which the windows of a link may grow in total.
-const GROWTH_MAX: usize = 32 << 20;
 /// Unwritten bytes at which the link fails. Only the replies to a peer that sends without reading
 /// can reach this.
-const OUTPUT_BYTES_MAX: usize = 4 << 20;
+const OUTPUT_BYTES_MAX: usize = 8 << 20;
 
 /// The client opens the link and its streams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,6 +72,7 @@ struct Inbound {
     growth: usize,
     /// Bytes that were read and have not been credited.
     consumed: usize,
+    charge: Option<Charge>,
     reader: Option<Waker>,
 }
 
@@ -109,8 +109,6 @@ pub(super) struct State {
     streams: AHashMap<u32, Stream>,
     /// The ID of the newest stream. IDs increase, and are not reused.
     last_id: u32,
-    /// The total growth of the streams' windows.
-    growth: usize,
     /// Encoded frames to write.
     pub(super) output: BytesMut,
     pub(super) wakeups: Wakeups,
@@ -123,6 +121,18 @@ impl Inbound {
         }
         self.data.extend_from_slice(data);
         Ok(())
+    }
+
+    /// Counts the unread bytes. Returns false if they exceed the tenant's share, which interrupts the body.
+    fn count_unread(&mut self) -> bool {
+        let has_room = self
+            .charge
+            .as_mut()
+            .is_none_or(|charge| charge.set_unread(self.data.len()));
+        if !has_room {
+            (self.data, self.charge, self.end) = (BytesMut::new(), None, Some(Err(Interrupted)));
+        }
+        has_room
     }
 
     /// Takes over the content of a head, unless that is the complete body.
@@ -174,7 +184,6 @@ impl State {
             phase: Phase::Open,
             streams: AHashMap::new(),
             last_id: 0,
-            growth: 0,
             output: BytesMut::new(),
             wakeups: Wakeups::default(),
         }
@@ -229,6 +238,16 @@ impl State {
         self.streams.insert(self.last_id, stream);
         self.append(self.last_id, request);
         Some(self.last_id)
+    }
+
+    /// Counts what a stream receives.
+    pub(super) fn charge(&mut self, id: u32, charge: Charge) {
+        if let Some(inbound) = self.inbound(id) {
+            inbound.charge = Some(charge);
+            if !inbound.count_unread() {
+                self.control(id, Control::Stop);
+            }
+        }
     }
 
     /// Takes no new streams.
@@ -290,7 +309,7 @@ impl State {
                     let is_malformed = matches!(frame, Frame::Malformed { .. });
                     inbound.receive(frame)?;
                     self.wakeups.add(&mut inbound.reader);
-                    if is_malformed {
+                    if !inbound.count_unread() || is_malformed {
                         self.control(id, Control::Stop);
                     }
                 }
@@ -380,7 +399,6 @@ impl State {
         id: u32,
         cx: &Context<'_>,
     ) -> Poll<Result<Received, Interrupted>> {
-        let spare = GROWTH_MAX - self.growth;
         let inbound = self.inbound(id).ok_or(Interrupted)?;
         if inbound.data.is_empty() {
             return match &mut inbound.end {
@@ -395,13 +413,19 @@ impl State {
         let data = inbound
             .data
             .split_to(inbound.data.len().min(WINDOW_INITIAL));
+        if inbound.data.is_empty() {
+            // An idle stream keeps no buffer.
+            inbound.data = BytesMut::new();
+        }
+        inbound.count_unread();
         inbound.consumed += data.len();
         let window = WINDOW_INITIAL + inbound.growth;
         if inbound.end.is_none() && inbound.consumed >= window / 2 {
-            let more = window.min(WINDOW_MAX - window).min(spare);
+            let more = inbound.charge.as_mut().map_or(0, |charge| {
+                charge.grow_window(window.min(WINDOW_MAX - window))
+            });
             let credit = std::mem::take(&mut inbound.consumed) + more;
             inbound.growth += more;
-            self.growth += more;
             // At most twice `WINDOW_MAX`.
             self.control(id, Control::Credit(credit as u32));
         }
@@ -462,7 +486,6 @@ impl State {
         let Some(inbound) = stream.and_then(|stream| stream.inbound.take()) else {
             return;
         };
-        self.growth -= inbound.growth;
         if inbound.end.is_none() {
             self.control(id, Control::Stop);
         }

@@ -233,7 +233,7 @@ fn the_pod_network_imports_only_lower_layers() {
             &["table", "extensions"],
             &["standby", "remote"],
             &["handler", "socket_table", "topology"],
-            &["listeners", "migration"],
+            &["host", "listeners", "migration"],
             &["netpolicy", "policy"],
             &["framing", "ipam", "message", "protocol"],
             &[

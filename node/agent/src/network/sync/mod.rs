@@ -22,9 +22,8 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// Concurrent connections to the gateway. With those to node ports, this is half of a common file
-/// descriptor limit.
-const CONNECTIONS_MAX: usize = 16_384;
+/// Concurrent connections to the gateway. A low limit on open files allows fewer.
+const CONNECTIONS_MAX: usize = 32_768;
 
 /// The gateway, with the routes and certificates that it serves.
 pub(crate) struct NetworkSync {

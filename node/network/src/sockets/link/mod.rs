@@ -8,6 +8,7 @@
 
 mod channel;
 mod frame;
+mod queue;
 
 use super::local::LocalSockets;
 use super::replies::ReplyPath;
@@ -19,15 +20,17 @@ use crate::topology::Topology;
 use ahash::AHashMap;
 use bytes::{Bytes, BytesMut};
 use channel::Channel;
+use euston_shares::{Pool, Tenant};
 use frame::{Frame, OpenResult};
 use parking_lot::Mutex;
+use queue::{Frames, Queue};
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncWriteExt, WriteHalf};
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -36,8 +39,6 @@ pub const LINK_PATH: &str = "/tunnel/link";
 /// What the connection is upgraded to.
 pub const LINK_PROTOCOL: &str = "euston-link/1";
 
-/// Frames that wait to be written. With all of them full of data, 2 MiB; then connections wait their turn.
-const FRAMES_MAX: usize = 128;
 /// How long another node may take to connect: it may wait 10 s for a guest to accept.
 const OPEN_WAIT: Duration = Duration::from_secs(15);
 /// Connections on one link, in each direction; the next one is refused. All pods of a large node together.
@@ -78,7 +79,9 @@ struct Link {
     topology: Arc<Topology>,
     /// This node opened it, and closes it when it is idle.
     ours: bool,
-    out: mpsc::Sender<Frame>,
+    out: Queue,
+    /// Shares of the connections that this node opens.
+    connections: Pool,
     channels: Mutex<Table>,
     /// Cancelled when the other node is known to be lost.
     lost: CancellationToken,
@@ -92,13 +95,14 @@ struct Table {
 }
 
 impl Link {
-    fn new(links: &Links, ours: bool) -> (Arc<Self>, mpsc::Receiver<Frame>) {
-        let (out, frames) = mpsc::channel(FRAMES_MAX);
+    fn new(links: &Links, ours: bool) -> (Arc<Self>, Frames) {
+        let (out, frames) = Queue::new();
         let link = Self {
             local: links.local.clone(),
             topology: links.topology.clone(),
             ours,
             out,
+            connections: Pool::new(CHANNELS_MAX),
             channels: Mutex::default(),
             lost: CancellationToken::new(),
         };
@@ -106,10 +110,10 @@ impl Link {
     }
 
     /// Reads and writes frames until the wire closes, and then resets the link's connections.
-    async fn run(self: Arc<Self>, wire: Box<dyn Wire>, frames: mpsc::Receiver<Frame>) {
+    async fn run(self: Arc<Self>, wire: Box<dyn Wire>, frames: Frames) {
         let _closing = Closing(&self);
         let (reading, writing) = tokio::io::split(wire);
-        let ping = || drop(self.out.try_send(Frame::Ping));
+        let ping = || self.out.offer(&Tenant::CLUSTER, Frame::Ping);
         let reading = euston_link::read(reading, KEEP_ALIVE, ping, |buffer| {
             while let Some(frame) = Frame::decode(buffer)? {
                 self.take(frame)?;
@@ -143,11 +147,11 @@ impl Link {
     async fn write(
         &self,
         mut writing: WriteHalf<Box<dyn Wire>>,
-        mut frames: mpsc::Receiver<Frame>,
+        mut frames: Frames,
     ) -> io::Result<()> {
         let mut buffer = BytesMut::new();
         let mut idle = 0;
-        while let Some(frame) = frames.recv().await {
+        while let Some((frame, _)) = frames.recv().await {
             let is_idle = matches!(frame, Frame::Ping) && frames.is_empty();
             idle = if is_idle { idle + 1 } else { 0 };
             if self.ours && idle >= IDLE_MAX && self.retire() {
@@ -155,7 +159,7 @@ impl Link {
             }
             frame.encode(&mut buffer);
             while buffer.len() < 4 * frame::DATA_BYTES_MAX
-                && let Ok(frame) = frames.try_recv()
+                && let Ok((frame, _)) = frames.try_recv()
             {
                 frame.encode(&mut buffer);
             }
@@ -196,7 +200,9 @@ impl Link {
                 if !self.topology.is_pod(from.ip()) {
                     let path = Arc::downgrade(self);
                     let now = std::time::Instant::now();
-                    self.local.replies.note((to, from), path, now);
+                    self.local
+                        .replies
+                        .note((to, from), path, || self.tenant_at(to), now);
                 }
                 self.local.take_datagram(&sender, from, to, bytes);
             }
@@ -264,13 +270,26 @@ impl Link {
     }
 
     /// Sends a datagram, or drops it where the link is full, as a network does.
-    fn send_datagram(&self, (sender, from): (&Peer, SocketAddr), to: SocketAddr, bytes: Bytes) {
-        let _ = self.out.try_send(Frame::Datagram {
-            from,
-            to,
-            sender: sender.to_wire(),
-            bytes,
-        });
+    fn send_datagram(
+        &self,
+        tenant: &Tenant,
+        (sender, from): (&Peer, SocketAddr),
+        to: SocketAddr,
+        bytes: Bytes,
+    ) {
+        self.out.offer(
+            tenant,
+            Frame::Datagram {
+                from,
+                to,
+                sender: sender.to_wire(),
+                bytes,
+            },
+        );
+    }
+
+    fn tenant_at(&self, pod: SocketAddr) -> Tenant {
+        self.local.delivery.policies.peer(pod.ip()).tenant()
     }
 
     fn forget(&self, id: u32) {
@@ -286,7 +305,12 @@ impl Link {
         to: SocketAddr,
         listeners_only: bool,
     ) -> io::Result<Stream> {
-        let permit = client.permit(Resource::Remote)?;
+        let tenant = client.tenant();
+        let share = self.connections.try_acquire(&tenant, 1).ok_or_else(|| {
+            let why = "the application or its namespace has used its share of the link";
+            io::Error::new(ErrorKind::QuotaExceeded, why)
+        })?;
+        let permit = (client.permit(Resource::Remote)?, share);
         let (near, far) = client.pair(to);
         let (reply, opened) = oneshot::channel();
         let (id, stream, credit) = self.keep(None, far, Some(reply))?;
@@ -301,7 +325,7 @@ impl Link {
         };
         // A separate task, so that the remote end is closed even if the caller is cancelled.
         self.local.relay.spawn(async move {
-            let sent = link.out.send(open).await;
+            let sent = link.out.send(&tenant, open).await;
             let result = match sent {
                 Ok(()) => opened.await.ok(),
                 Err(_) => None,
@@ -309,7 +333,7 @@ impl Link {
             // If the caller is gone, the connection closes immediately.
             let _ = reply.send(result);
             if result == Some(OpenResult::Connected) {
-                link.carry(id, stream, credit).await;
+                link.carry(&tenant, id, stream, credit).await;
             }
             link.forget(id);
             drop(permit);
@@ -345,11 +369,12 @@ impl Link {
         let result = kept
             .as_ref()
             .map_or_else(|no| *no, |_| OpenResult::Connected);
+        let tenant = client.sender.tenant_or(|| self.tenant_at(to));
         // If the link has failed, so have its connections.
-        let sent = self.out.send(Frame::Opened { id, result }).await;
+        let sent = self.out.send(&tenant, Frame::Opened { id, result }).await;
         if let Ok((id, stream, credit)) = kept {
             if sent.is_ok() {
-                self.carry(id, stream, credit).await;
+                self.carry(&tenant, id, stream, credit).await;
             }
             self.forget(id);
         }
@@ -357,7 +382,7 @@ impl Link {
 
     /// Sends local data as credit allows, and grants credit to the other node, until both
     /// directions have ended.
-    async fn carry(&self, id: u32, stream: Arc<Stream>, credit: Arc<Semaphore>) {
+    async fn carry(&self, tenant: &Tenant, id: u32, stream: Arc<Stream>, credit: Arc<Semaphore>) {
         let sending = async {
             loop {
                 poll_fn(|cx| stream.poll_readable(cx)).await;
@@ -374,7 +399,7 @@ impl Link {
                     Err(_) => Frame::Reset { id },
                 };
                 let more = matches!(frame, Frame::Data { .. });
-                if self.out.send(frame).await.is_err() || !more {
+                if self.out.send(tenant, frame).await.is_err() || !more {
                     return;
                 }
             }
@@ -382,13 +407,18 @@ impl Link {
         let receiving = async {
             while let Some(bytes) = poll_fn(|cx| stream.outward.poll_promise(cx)).await {
                 let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-                if self.out.send(Frame::Credit { id, bytes }).await.is_err() {
+                if self
+                    .out
+                    .send(tenant, Frame::Credit { id, bytes })
+                    .await
+                    .is_err()
+                {
                     return;
                 }
             }
             if stream.outward.is_abandoned() {
                 // Fails only if the link is closed.
-                let _ = self.out.send(Frame::Stop { id }).await;
+                let _ = self.out.send(tenant, Frame::Stop { id }).await;
             }
         };
         tokio::join!(sending, receiving);
@@ -403,7 +433,7 @@ fn peer(from: SocketAddr, sender: &str) -> Peer {
 
 impl ReplyPath for Link {
     fn reply(&self, from: (&Peer, SocketAddr), client: SocketAddr, bytes: &Bytes) {
-        self.send_datagram(from, client, bytes.clone());
+        self.send_datagram(&from.0.tenant(), from, client, bytes.clone());
     }
 }
 
@@ -456,12 +486,13 @@ impl Links {
     pub(super) async fn send_datagram(
         &self,
         node: &Arc<str>,
+        tenant: &Tenant,
         (sender, from): (&Peer, SocketAddr),
         to: SocketAddr,
         bytes: Bytes,
     ) -> io::Result<()> {
         let link = self.link(node).await?;
-        link.send_datagram((sender, from), to, bytes);
+        link.send_datagram(tenant, (sender, from), to, bytes);
         Ok(())
     }
 
