@@ -262,3 +262,30 @@ impl Names {
         Ok(ips)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::topology::PodNetConfig;
+
+    #[tokio::test]
+    async fn the_external_names_of_one_namespace_leave_lookups_for_another() {
+        let config = PodNetConfig {
+            node_name: "n1".into(),
+            cluster_cidr: "10.128.0.0/9".parse().unwrap(),
+            service_cidr: "10.96.0.0/16".parse().unwrap(),
+        };
+        let names = Names {
+            table: Arc::new(ServiceTable::new("n1")),
+            topology: Arc::new(Topology::new(config)),
+            address: [127, 0, 0, 1].into(),
+            outside: Pool::new(8),
+        };
+        let lookups = ["greedy"; 8]
+            .into_iter()
+            .chain(["quiet"])
+            .map(|namespace| names.outside(namespace, "127.0.0.1"));
+        let results = futures::future::join_all(lookups).await;
+        assert!(results[7].is_err() && results[8].is_ok(), "{results:?}");
+    }
+}

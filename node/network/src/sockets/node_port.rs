@@ -212,3 +212,50 @@ impl Port {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+
+    #[tokio::test]
+    async fn the_clients_of_one_port_leave_entries_and_sockets_for_another() {
+        let router = Arc::new(SocketRouter {
+            udp_clients: euston_shares::Pool::new(16),
+            ..SocketRouter::for_tests()
+        });
+        let socket = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
+        let (backend, mut ports) = (socket.local_addr().unwrap(), Vec::new());
+        for (namespace, expect) in [("greedy", (12, 6)), ("quiet", (3, 1))] {
+            let meta = json!({"namespace": namespace, "name": "dns", "labels": {"kubernetes.io/service-name": "dns"}});
+            let udp = json!([{"port": backend.port(), "protocol": "UDP"}]);
+            let service =
+                json!({"metadata": meta, "spec": {"clusterIP": "10.96.0.7", "ports": udp}});
+            let slice = json!({"metadata": meta, "addressType": "IPv4", "ports": udp, "endpoints": [{"addresses": [backend.ip()]}]});
+            router.table.apply_service(&from_value(service).unwrap());
+            router.table.apply_slice(&from_value(slice).unwrap());
+            let service = router.table.by_name(namespace, "dns").unwrap();
+            let mut port = Port {
+                router: router.clone(),
+                socket: socket.clone(),
+                clients: AHashMap::new(),
+                externals: Arc::default(),
+                nodes: AHashMap::new(),
+            };
+            for client in 1..20 {
+                port.pass(
+                    &service,
+                    0,
+                    SocketAddr::new(backend.ip(), client),
+                    Bytes::new(),
+                )
+                .await;
+            }
+            assert_eq!(
+                (port.clients.len(), Arc::strong_count(&port.externals) - 1),
+                expect
+            );
+            ports.push(port);
+        }
+    }
+}

@@ -93,3 +93,53 @@ impl SocketRouter {
         self.links.close(node);
     }
 }
+
+#[cfg(test)]
+impl SocketRouter {
+    /// A router without pods. It has 8 descriptors.
+    pub(super) fn for_tests() -> Self {
+        use crate::{body::Body, handler::Undelivered, topology::PodNetConfig, traffic::Observer};
+
+        struct Silent;
+
+        #[async_trait::async_trait]
+        impl RemoteTransport for Silent {
+            async fn send(
+                &self,
+                _: &str,
+                _: SocketAddr,
+                _: http::Request<Body>,
+            ) -> Result<http::Response<Body>, Undelivered> {
+                std::future::pending().await
+            }
+        }
+
+        let topology = Arc::new(Topology::new(PodNetConfig {
+            node_name: "n1".into(),
+            cluster_cidr: "10.128.0.0/9".parse().unwrap(),
+            service_cidr: "10.96.0.0/16".parse().unwrap(),
+        }));
+        let delivery = Arc::new(Delivery {
+            handlers: Default::default(),
+            sockets: Arc::default(),
+            table: Arc::new(ServiceTable::new("n1")),
+            policies: Arc::default(),
+            observer: Arc::new(Observer::new("n1")),
+            relay: Relay::current(),
+            migration: Default::default(),
+        });
+        let brokers = Arc::new(Brokers {
+            topology: topology.clone(),
+            delivery: delivery.clone(),
+            ingress: Default::default(),
+        });
+        Self::new(
+            topology,
+            &delivery,
+            Arc::new(Silent),
+            GatewayPorts::default(),
+            brokers,
+            Arc::new(Host::new(8)),
+        )
+    }
+}

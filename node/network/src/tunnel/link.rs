@@ -307,3 +307,28 @@ impl Drop for StreamWriter {
         self.link.update(|state| state.release_outbound(self.id));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+
+    #[test]
+    fn a_response_does_not_wait_behind_the_senders_of_another_namespace() {
+        let (link, [greedy, quiet]) = (
+            Link::new(Role::Server),
+            ["greedy", "quiet"].map(Tenant::namespace),
+        );
+        let send = |tenant, bytes| {
+            link.send(tenant, bytes, move |state| {
+                state.output.extend_from_slice(&vec![0; bytes]);
+                Ok(())
+            })
+            .boxed()
+        };
+        let mut waiting = Vec::from_iter((0..100).map(|_| send(&greedy, DATA_BYTES_MAX)));
+        waiting.retain_mut(|sending| sending.now_or_never().is_none());
+        assert_eq!(waiting.len(), 68);
+        assert!(send(&quiet, FRAME_BYTES_MAX).now_or_never().is_some());
+    }
+}

@@ -3,6 +3,7 @@
 // A test crate: the exemption of tests in clippy.toml does not reach its helpers.
 #![allow(clippy::unwrap_used)]
 
+mod connections;
 mod paths;
 mod two_nodes;
 

@@ -9,6 +9,8 @@
 mod channel;
 mod frame;
 mod queue;
+#[cfg(test)]
+mod tests;
 
 use super::local::LocalSockets;
 use super::replies::ReplyPath;
