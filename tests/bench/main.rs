@@ -18,6 +18,7 @@ mod counters;
 mod data;
 mod density;
 mod events;
+mod greedy;
 mod guests;
 mod hostile;
 mod load;
@@ -25,13 +26,17 @@ mod machine;
 mod metrics;
 mod neighbours;
 mod node_process;
+mod open_loop;
+mod overload;
 mod report;
 mod rows;
 mod sample;
 mod sandbox;
 mod scale;
 mod servers;
+mod sites;
 mod startup;
+mod tenant;
 mod throughput;
 mod tunnel;
 mod two_nodes;
@@ -86,6 +91,10 @@ pub(crate) struct Args {
     /// Pods of the part `density`
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(2..=10_000))]
     pods: u32,
+
+    /// Applications of the part `sites`
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(20..=10_000))]
+    sites: u32,
 
     /// Images that these pods are made from
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100))]
@@ -193,8 +202,14 @@ enum Part {
     Code,
     /// Memory and start of many pods of many images
     Density,
+    /// Memory of many applications with a Secret, a Service and a TLS host each, and the cost of one more
+    Sites,
     /// What a spinning pod does to requests of another
     Neighbours,
+    /// Goodput at 2, 5 and 10 times an application's capacity, beside `wasmtime serve`
+    Overload,
+    /// A quiet namespace beside one that floods the pools that they share
+    Greedy,
     /// First byte of applications that have no pods
     Zero,
     /// Requests to a pod of another node, beside those to one of the same
@@ -357,6 +372,9 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
         let density = Box::pin(density::measure(&at, args.pods, args.images, limit)).await;
         report.density = Some(density.into());
     }
+    if wants(Part::Sites) {
+        report.sites = Some(Box::pin(sites::measure(&at, args.sites)).await.into());
+    }
     if wants(Part::Cloud) {
         progress("the node autoscaler");
         report.cloud = Some(Box::pin(cloud::measure(&at)).await.into());
@@ -365,6 +383,13 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
         progress("requests beside a spinning pod");
         let neighbours = Box::pin(neighbours::measure(&at, seconds)).await;
         report.neighbours = Some(neighbours.into());
+    }
+    if wants(Part::Overload) {
+        let rows = overload::measure(&at, wasmtime.as_deref(), seconds);
+        report.overload = Some(Box::pin(rows).await.into());
+    }
+    if wants(Part::Greedy) {
+        report.greedy = Some(Box::pin(greedy::measure(&at, seconds)).await.into());
     }
     if wants(Part::Calls) {
         progress("calls in process and over the loopback");

@@ -75,6 +75,9 @@ pub(crate) struct Report {
     pub(crate) updates: Option<Outcome<Latency>>,
     pub(crate) metrics: Option<Outcome<crate::metrics::Overhead>>,
     pub(crate) cloud: Option<Outcome<crate::cloud::Cloud>>,
+    pub(crate) overload: Option<Outcome<Vec<Row>>>,
+    pub(crate) greedy: Option<Outcome<Vec<Row>>>,
+    pub(crate) sites: Option<Outcome<Vec<Row>>>,
     pub(crate) data: Option<Outcome<Vec<Row>>>,
     pub(crate) events: Option<Vec<Row>>,
 }
@@ -105,6 +108,9 @@ impl Report {
             updates: None,
             metrics: None,
             cloud: None,
+            overload: None,
+            greedy: None,
+            sites: None,
             data: None,
             events: None,
         }
@@ -132,6 +138,9 @@ impl Report {
             && whole(self.metrics.as_ref(), |_| true)
             && whole(self.cloud.as_ref(), |_| true)
             && whole(self.server.as_ref(), all_measured)
+            && whole(self.overload.as_ref(), all_measured)
+            && whole(self.greedy.as_ref(), all_measured)
+            && whole(self.sites.as_ref(), all_measured)
             && whole(self.data.as_ref(), all_measured)
             && self.events.as_ref().is_none_or(all_measured)
     }
@@ -264,6 +273,15 @@ impl Report {
         }
         if let Some(rows) = &self.server {
             rows.row(&mut out, "server", |out, rows| show_rows(out, rows));
+        }
+        if let Some(rows) = &self.overload {
+            rows.row(&mut out, "overload", |out, rows| show_rows(out, rows));
+        }
+        if let Some(rows) = &self.sites {
+            rows.row(&mut out, "sites", |out, rows| show_rows(out, rows));
+        }
+        if let Some(rows) = &self.greedy {
+            rows.row(&mut out, "greedy", |out, rows| show_rows(out, rows));
         }
         if let Some(rows) = &self.data {
             rows.row(&mut out, "data", |out, rows| show_rows(out, rows));

@@ -20,6 +20,7 @@ mod layouts;
 mod monitoring;
 mod network;
 mod outbound;
+mod overload;
 mod packaging;
 mod pods;
 mod reasons;

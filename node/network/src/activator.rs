@@ -11,20 +11,22 @@ use crate::error::SendError;
 use crate::table::{
     ActiveGuard, ConcurrencyPermit, HeldGuard, InFlight, Scope, Service, ServiceTable, Tried,
 };
-use http::Response;
+use euston_shares::Tenant;
+use http::{HeaderName, Request, Response};
+use hyper::body::Body as _;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// How long a request is held. That is enough for a pod that has to pull its image first.
-const HELD_FOR_MAX: Duration = Duration::from_secs(60);
-/// Requests per pod that a node has in flight, until their responses begin, if the Service sets no
-/// limit. The rest wait here. A container handles twice as many and rejects those that queue for
-/// seconds, which would be most of a burst that reaches the first pod.
+/// How long a request is held unless its pods have a longer timeout. That is enough for a pod that has to pull its image first.
+const HELD_FOR: Duration = Duration::from_secs(60);
+/// Requests per pod that a node has in flight, until their responses begin, if the Service sets no limit. The rest of a burst
+/// waits here for more pods. A queue that keeps growing goes to the pods, which serve it or shed it.
 const IN_FLIGHT_MAX: usize = 128;
-/// How often a waiting request checks for capacity without being notified.
-const PERMIT_PAUSE: Duration = Duration::from_secs(1);
+/// A request that had to wait for a pod's concurrency limit carries this header to the pod's node, which answers with `1` or `0`.
+/// Requests are shed here only while that is `1`. Neither an HTTP component nor the client sees it.
+pub static CPU_BOUND: HeaderName = HeaderName::from_static("euston-cpu-bound");
 /// The pause before retrying pods that refused, which are starting or terminating.
 const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 
@@ -32,7 +34,9 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) struct ScaledRequest {
     active: ActiveGuard,
     held: Option<HeldGuard>,
-    until: Instant,
+    began: Instant,
+    in_flight_max: usize,
+    asks_if_cpu_bound: bool,
     /// Whether a warm standby has been tried.
     tried_standby: bool,
 }
@@ -53,7 +57,9 @@ impl ScaledRequest {
         Some(Self {
             active,
             held: None,
-            until: Instant::now() + HELD_FOR_MAX,
+            began: Instant::now(),
+            in_flight_max: IN_FLIGHT_MAX,
+            asks_if_cpu_bound: false,
             tried_standby: false,
         })
     }
@@ -63,39 +69,60 @@ impl ScaledRequest {
     /// # Errors
     /// Too many requests are waiting, or the wait times out.
     pub(crate) async fn acquire(
+        &mut self,
+        table: &ServiceTable,
+        service: &Service,
+        port: Option<usize>,
+        request: &mut Request<Body>,
+    ) -> Result<Option<ConcurrencyPermit>, SendError> {
+        let demand = self.active.demand();
+        self.in_flight_max = in_flight_max(service, port);
+        let mut permit = demand.window.try_acquire(self.in_flight_max);
+        if permit.is_none() {
+            let waited = Box::pin(self.wait_for_permit(table, service, port)).await;
+            permit = waited.inspect_err(|_| demand.count_shed(self.in_flight_max))?;
+            self.asks_if_cpu_bound = service.def.at_once.is_some()
+                && request
+                    .headers_mut()
+                    .try_insert(&CPU_BOUND, 1.into())
+                    .is_ok();
+        }
+        if permit.is_some() && !request.body().is_end_stream() {
+            demand.window.watch(request.body_mut(), false);
+        }
+        Ok(permit)
+    }
+
+    async fn wait_for_permit(
         &self,
         table: &ServiceTable,
         service: &Service,
         port: Option<usize>,
-    ) -> Result<ConcurrencyPermit, SendError> {
-        let demand = self.active.demand();
-        let most = |service: &Service| {
-            let each = service.def.at_once.unwrap_or(IN_FLIGHT_MAX);
-            each.saturating_mul(service.endpoints().len(port).max(1))
-        };
-        if let Some(permit) = demand.try_acquire(most(service)) {
-            return Ok(permit);
-        }
-        let def = &service.def;
-        let overloaded = || SendError::Overloaded {
-            service: service.id(),
-        };
-        let _held = demand.hold().ok_or_else(overloaded)?;
-        loop {
-            let left = self.left();
-            if left.is_zero() {
-                return Err(overloaded());
-            }
-            // Check again after a timeout too.
-            let _ = timeout(left.min(PERMIT_PAUSE), demand.released()).await;
-            // The Service may have changed while the request waited.
+    ) -> Result<Option<ConcurrencyPermit>, SendError> {
+        let (demand, def) = (self.active.demand(), &service.def);
+        let _held = self.try_hold(service, table)?;
+        // The Service may change while the request waits.
+        let most = || {
             let now = table.by_name(&def.namespace, &def.name);
-            if let Some(permit) =
-                demand.try_acquire(now.as_deref().map_or_else(|| most(service), most))
-            {
-                return Ok(permit);
-            }
+            in_flight_max(now.as_deref().unwrap_or(service), port)
+        };
+        let (has_pods, is_limited) = (service.endpoints().has_ready(), def.at_once.is_some());
+        let detects_overload = has_pods && (!is_limited || demand.window.is_cpu_bound());
+        let patience = demand
+            .request_timeout()
+            .filter(|_| has_pods && is_limited)
+            .unwrap_or_else(|| self.left());
+        match timeout(patience, demand.window.acquire(most, detects_overload)).await {
+            Ok(permit) if permit.is_some() || !is_limited => Ok(permit),
+            _ => Err(overloaded(service)),
         }
+    }
+
+    fn try_hold(&self, service: &Service, table: &ServiceTable) -> Result<HeldGuard, SendError> {
+        let tenant = Tenant::application(service.def.namespace.clone(), service.def.name.clone());
+        table
+            .hold(self.active.demand(), &tenant)
+            .ok_or_else(|| overloaded(service))
     }
 
     /// Counts the request as waiting for a pod.
@@ -104,10 +131,7 @@ impl ScaledRequest {
     /// Too many requests are waiting.
     fn hold(&mut self, service: &Service, table: &ServiceTable) -> Result<(), SendError> {
         if self.held.is_none() {
-            let held = self.active.demand().hold();
-            self.held = Some(held.ok_or_else(|| SendError::Overloaded {
-                service: service.id(),
-            })?);
+            self.held = Some(self.try_hold(service, table)?);
             table.notify_urgent();
         }
         Ok(())
@@ -176,12 +200,13 @@ impl ScaledRequest {
 
     /// When the request arrived.
     pub(crate) fn began(&self) -> std::time::Instant {
-        (self.until - HELD_FOR_MAX).into_std()
+        self.began.into_std()
     }
 
     /// How long it may still wait.
     fn left(&self) -> Duration {
-        self.until.saturating_duration_since(Instant::now())
+        let own = self.active.demand().request_timeout().unwrap_or_default();
+        own.max(HELD_FOR).saturating_sub(self.began.elapsed())
     }
 
     /// Whether a warm standby may be tried. Each request tries at most once.
@@ -203,10 +228,35 @@ impl ScaledRequest {
     /// Counts the request as active, and keeps `until_then`, until the response body ends.
     pub(crate) fn until_sent(
         self,
-        response: Response<Body>,
-        until_then: Option<(ConcurrencyPermit, InFlight)>,
+        mut response: Response<Body>,
+        until_then: Option<(Option<ConcurrencyPermit>, InFlight)>,
     ) -> Response<Body> {
+        let demand = self.active.demand();
+        match body::is_shed(&response) {
+            true => demand.count_shed(self.in_flight_max),
+            false => demand.count_served(),
+        }
+        if self.asks_if_cpu_bound {
+            let answer = response.headers_mut().remove(&CPU_BOUND);
+            demand
+                .window
+                .set_cpu_bound(answer.is_some_and(|value| value == "1"));
+        }
+        if until_then.is_some() {
+            demand.window.watch(response.body_mut(), true);
+        }
         let held = (self.active, until_then);
         response.map(|body| body::holding(body, held))
+    }
+}
+
+fn in_flight_max(service: &Service, port: Option<usize>) -> usize {
+    let each = service.def.at_once.unwrap_or(IN_FLIGHT_MAX);
+    each.saturating_mul(service.endpoints().len(port).max(1))
+}
+
+fn overloaded(service: &Service) -> SendError {
+    SendError::Overloaded {
+        service: service.id(),
     }
 }

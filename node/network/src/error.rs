@@ -27,8 +27,8 @@ pub enum SendError {
         /// `namespace/name`.
         service: String,
     },
-    /// The Service has no pod yet, and too many requests are waiting for one.
-    #[error("too many requests are waiting for the Service {service} to start; retry later")]
+    /// The Service has no pod with spare capacity, and too many requests are waiting for one.
+    #[error("too many requests are waiting for a pod of the Service {service}; retry later")]
     Overloaded {
         /// `namespace/name`.
         service: String,

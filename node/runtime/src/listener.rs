@@ -6,7 +6,7 @@ use crate::host::trace;
 use crate::response::{await_content, error_response, is_open_trailers_only};
 use crate::triggers::http::Dispatcher;
 use async_trait::async_trait;
-use euston_network::{Body, HttpHandler, SendError, Undelivered, plain, restore_scheme};
+use euston_network::{Body, CPU_BOUND, HttpHandler, SendError, Undelivered, plain, restore_scheme};
 use euston_sandbox::{Container, HandleError, Permission};
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
@@ -19,14 +19,12 @@ use tokio::sync::Notify;
 /// Requests for a suspended pod, new or in flight, wait this long before they fail. Usually the servers were only busy.
 const SUSPENSION_MAX: Duration = Duration::from_secs(2);
 
-/// How long the handlers of a standby that is dropped may go on: a pod's default grace period.
-const STANDBY_GRACE: Duration = Duration::from_secs(30);
-
 const SUSPENDED: &str = "the pod is suspended: its node has lost contact with the control plane";
 
-/// Optional response timeouts, in addition to the request timeout.
+/// The request timeout, and the optional ones of its response.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ResponseTimeouts {
+    pub(crate) request: Duration,
     /// Until the response begins.
     pub(crate) start: Option<Duration>,
     /// Between two frames of its body.
@@ -172,8 +170,9 @@ impl Drop for Listener {
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             let (container, dispatcher) = (self.container.clone(), self.dispatcher.take());
+            let grace = self.timeouts.request;
             runtime.spawn(async move {
-                container.stop(STANDBY_GRACE).await;
+                container.stop(grace).await;
                 drop(dispatcher);
             });
         }
@@ -209,7 +208,7 @@ impl Drop for InFlight<'_> {
 
 #[async_trait]
 impl HttpHandler for Listener {
-    async fn handle(&self, request: Request<Body>) -> Result<Response<Body>, Undelivered> {
+    async fn handle(&self, mut request: Request<Body>) -> Result<Response<Body>, Undelivered> {
         // Count before checking the flag. `drain` sets the flag and then reads the count, so at
         // least one side sees the other.
         let _in_flight = InFlight::new(self);
@@ -229,23 +228,31 @@ impl HttpHandler for Listener {
                 why: SUSPENDED,
             });
         }
+        let asks_if_cpu_bound = request.headers_mut().remove(&CPU_BOUND).is_some();
         let response = match &self.permission {
             Some(permission) => Box::pin(self.forward_unless_suspended(permission, request)).await,
             None => self.forward(request).await,
         };
-        match response {
-            Ok(response) => Ok(response),
-            Err(HandleError::Stopped) => Err(Undelivered::Failed(SendError::Refused {
-                to: "the container".into(),
-                why: "it has just terminated".into(),
-            })),
+        let mut response = match response {
+            Ok(response) => response,
+            Err(HandleError::Stopped) => {
+                return Err(Undelivered::Failed(SendError::Refused {
+                    to: "the container".into(),
+                    why: "it terminated before the request was complete".into(),
+                }));
+            }
             Err(error) => {
                 if let (HandleError::NoMemory { .. }, Some(report)) = (&error, &self.on_no_memory) {
                     report();
                 }
-                Ok(error_response(&error))
+                error_response(&error)
             }
+        };
+        if asks_if_cpu_bound {
+            let answer = u16::from(self.container.is_cpu_bound());
+            let _ = response.headers_mut().try_insert(&CPU_BOUND, answer.into());
         }
+        Ok(response)
     }
 
     fn queued(&self) -> usize {

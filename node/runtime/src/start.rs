@@ -21,7 +21,9 @@ use euston_data_node::Manager;
 use euston_events_node::Links;
 use euston_interfaces::{Provider, uses};
 use euston_network::PodNet;
+use euston_network::traffic::Workload;
 use euston_sandbox::{ContainerSpec, Entry, Extensions, Image, Input, Queue, Runtime, SharedEnv};
+use euston_shares::{Pool, Tenant};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -29,14 +31,14 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Requests that one HTTP container works on at a time; four times as many may wait.
-const REQUESTS_MAX: usize = 256;
+/// Requests that one HTTP container may have in flight. CPU time, memory or sandboxes usually run out first.
+const REQUESTS_MAX: usize = 16_384;
 /// Event streams and the like that it may keep open beside them, if the node has the sandboxes.
 const STREAMS_MAX: usize = 16_384;
 /// With a pod's own concurrency limit, the queue holds this many requests per concurrent one, as in
-/// Knative. It also has a minimum, because every node of a large cluster may send a request.
+/// Knative. It also has a minimum, because every node of a large cluster may send a request, and a burst should fit.
 const QUEUED_PER_REQUEST: usize = 10;
-const QUEUED_MIN: usize = 100;
+const QUEUED_MIN: usize = 1_000;
 
 /// Starts the applications of one node.
 pub struct ContainerRuntime {
@@ -45,6 +47,7 @@ pub struct ContainerRuntime {
     key_value: Arc<Calls>,
     data: Manager,
     messaging: Arc<messaging::Client>,
+    queued_messages: Pool,
 }
 
 impl ContainerRuntime {
@@ -62,6 +65,7 @@ impl ContainerRuntime {
             key_value: Calls::new(client),
             data,
             messaging: messaging::Client::new(links),
+            queued_messages: Pool::new(triggers::messaging::NODE_QUEUE_BYTES_MAX),
         }
     }
 
@@ -84,6 +88,9 @@ impl ContainerRuntime {
         if let Some(why) = confinement.violation() {
             return Err(StartError::Forbidden(why));
         }
+        let workload = Workload::of_pod(&config.pod.metadata);
+        let [namespace, _, name] = workload.parts();
+        let tenant = Tenant::application(namespace, name);
         let (mounts, output) = (config.mounts, config.output);
         let resources = PodResources {
             pod: config.pod,
@@ -132,7 +139,11 @@ impl ContainerRuntime {
         let mounts = plan.components[0].backends.mounts.clone();
         let specs = plan.components.into_iter();
         let specs = specs.map(|one| common.spec(one, &resources)).collect();
-        let container = self.sandboxes.start_components(specs).await?;
+        let container = self
+            .sandboxes
+            .for_tenant(&tenant)
+            .start_components(specs)
+            .await?;
 
         let components: Components = ids.into_iter().zip(container.components()).collect();
         let tasks = plan.tasks.into_iter();
@@ -149,6 +160,7 @@ impl ContainerRuntime {
         // Also without an HTTP trigger: probes use the routes that the host serves itself.
         if common.entry == Entry::Http {
             let timeouts = ResponseTimeouts {
+                request: timeout,
                 start: config.limits.requests.start,
                 silence: config.limits.requests.silence,
             };
@@ -162,8 +174,9 @@ impl ContainerRuntime {
             (listener, ports) = (Some(new), open);
         }
         let at_once = config.limits.requests.at_once;
-        let subscriber =
-            (subscription.zip(handler)).map(|(plan, handler)| plan.start(handler, at_once));
+        let subscriber = (subscription.zip(handler)).map(|(plan, handler)| {
+            plan.start(handler, at_once, (self.queued_messages.clone(), tenant))
+        });
         Ok(Application(Arc::new(Parts {
             container,
             confinement,

@@ -21,7 +21,7 @@ impl Estimate {
         Arc::new(Self(AtomicU64::new(initial_bytes)))
     }
 
-    fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }

@@ -1,42 +1,32 @@
 //! Running commands: one sandbox from start to exit.
 
 use crate::container::Shared;
+use crate::cpu::account::CpuAccount;
 use crate::cpu::meter::Metered;
 use crate::cpu::task;
 use crate::error::StartError;
 use crate::exit::Exit;
 use crate::image::{Command, Image, Linked};
-use crate::pool::{Holder, SlotPermit};
+use crate::pool::SlotPermit;
 use crate::runtime::Host;
 use crate::state::{Guest, Limited, ModuleGuest};
 use crate::trap::Failure;
 use std::future::poll_fn;
 use std::sync::Arc;
-use tokio::sync::OwnedSemaphorePermit;
 use wasmtime::component::Accessor;
 use wasmtime::{InstancePre, Store};
 use wasmtime_wasi::p3::bindings::CommandPre;
 
 /// Pool slots, held while the command runs.
-pub(crate) struct Permits {
-    _share: OwnedSemaphorePermit,
-    _room: SlotPermit,
-}
+pub(crate) type Permits = [SlotPermit; 2];
 
-/// Reserves pool slots for a command. Fails if none are free; the caller retries later.
-pub(crate) fn permits(host: &Host, image: &Image) -> Result<Permits, StartError> {
-    let full = || {
-        host.reclaim.notify_one();
-        StartError::Full {
-            limit: host.plan_command_slots(),
-        }
-    };
-    let share = Arc::clone(&host.command_slots).try_acquire_many_owned(image.slots());
-    // A new holder has no slots yet, so it gets them as long as any are free.
-    let room = host.pool.try_take(&Holder::new(), image.slots());
-    Ok(Permits {
-        _share: share.map_err(|_| full())?,
-        _room: room.ok_or_else(full)?,
+/// Reserves pool slots for a command. Fails if its namespace has its share; the caller retries later.
+pub(crate) fn permits(host: &Host, cpu: &CpuAccount, image: &Image) -> Result<Permits, StartError> {
+    let permits = host
+        .pool
+        .try_take_for_command(&cpu.namespace.tenant, image.slots());
+    permits.ok_or(StartError::Full {
+        limit: host.plan_command_slots(),
     })
 }
 

@@ -30,8 +30,8 @@ impl Component {
         &self,
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, HandleError> {
-        let response = serve::handle(&self.0, request, Origin::External).await;
-        self.0.host.tally.request(&response);
+        let mut response = serve::handle(&self.0, request, Origin::External).await;
+        serve::conclude(&self.0, &mut response);
         serve::finish_batch(&self.0).await;
         response
     }

@@ -14,13 +14,14 @@ use crate::http::gate::{Gate, Origin};
 use crate::http::p2::idle::IdleInstances;
 use crate::http::reuse::warm::Warm;
 use crate::http::serve;
+use crate::http::slow_clients::SlowClients;
 use crate::image::{Http, Image, Linked};
 use crate::limits::{MemoryAccount, MemoryAccounts};
-use crate::pool::Holder;
 use crate::runtime::Host;
 use crate::spec::{ContainerSpec, Entry, Exec, Output, Reuse, StdStream};
 use crate::state::{Accounts, Template};
 use crate::window::{Recent, Window};
+use euston_shares::Tenant;
 use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -84,10 +85,9 @@ pub(crate) struct Shared {
     pub(crate) estimate: Arc<Estimate>,
     /// Memory that admission leaves for a call to another component.
     pub(crate) reserve_bytes: u64,
-    /// The container's other components. They share its accounts, `admission`, `kill` and `guests`.
+    /// The container's other components. They share its accounts, `admission`, `slow_clients`, `kill` and `guests`.
     pub(crate) others: Vec<Arc<Shared>>,
-    /// What its requests hold of the node's pool.
-    pub(crate) holder: Arc<Holder>,
+    pub(crate) slow_clients: Arc<SlowClients>,
     /// Reusable WASI 0.3 sandboxes with spare capacity, and their limits.
     pub(crate) warm: Warm,
     pub(crate) reuse: Reuse,
@@ -112,6 +112,7 @@ pub(crate) struct Shared {
 /// Starts a container of one or more components. Its memory and CPU limits are those of the first.
 pub(crate) fn start(
     host: &Arc<Host>,
+    tenant: &Tenant,
     components: Vec<(ContainerSpec, Extensions)>,
 ) -> Result<Container, StartError> {
     let specs = || components.iter().map(|(spec, _)| spec);
@@ -127,27 +128,40 @@ pub(crate) fn start(
     for (spec, extensions) in &components {
         check_spec(spec, extensions)?;
     }
+    // Containers without a tenant are applications of one namespace.
+    static ANONYMOUS: AtomicU64 = AtomicU64::new(0);
+    let tenant = match tenant.namespace_name() {
+        Some(_) => tenant.clone(),
+        None => Tenant::application("", ANONYMOUS.fetch_add(1, Ordering::Relaxed).to_string()),
+    };
+    let cpu = Arc::new(CpuAccount::new(
+        first.cpu_request_millis,
+        first.cpu_limit_millis,
+        host.threads.lanes(),
+        first.permission.clone(),
+        components[0].1.activity_tag,
+        tenant.clone(),
+        Arc::clone(&host.node_memory),
+    ));
     let permits = match first.entry {
-        Entry::Command => Some(command::permits(host, &first.image)?),
+        Entry::Command => Some(command::permits(host, &cpu, &first.image)?),
         Entry::Http => None,
     };
     let accounts = Accounts {
         memory: MemoryAccounts {
-            container: Arc::new(MemoryAccount::new(first.memory_limit_bytes)),
+            container: Arc::new(
+                MemoryAccount::new(first.memory_limit_bytes)
+                    .within(&host.memory_shares, &cpu.namespace.tenant),
+            ),
             node: Arc::clone(&host.node_memory),
         },
-        cpu: Arc::new(CpuAccount::new(
-            first.cpu_request_millis,
-            first.cpu_limit_millis,
-            host.threads.lanes(),
-            first.permission.clone(),
-            components[0].1.activity_tag,
-        )),
-        files: FileAccounts::new(Arc::clone(&host.node_files)),
+        cpu,
+        files: FileAccounts::new(Arc::clone(&host.node_files), tenant),
     };
     let largest = specs().map(|spec| spec.image.initial_bytes).max();
     let reserve_bytes = largest.filter(|_| several).unwrap_or(0);
     let (admission, kill, guests) = (Arc::default(), CancellationToken::new(), TaskTracker::new());
+    let slow_clients = Arc::default();
     let mut all = Vec::new();
     for (mut spec, extensions) in components {
         all.push(Shared {
@@ -158,8 +172,12 @@ pub(crate) fn start(
                 1
             },
             idle_instances: IdleInstances::default(),
-            gate: Gate::new(spec.max_concurrent_requests, spec.queue)
-                .with_streams(extensions.streams_max),
+            gate: Gate::new(
+                &accounts.cpu.starts,
+                spec.max_concurrent_requests,
+                spec.queue,
+            )
+            .with_streams(extensions.streams_max),
             gateway: extensions.gateway.clone(),
             template: Template::new(&mut spec, extensions, accounts.clone())?,
             estimate: Estimate::new(spec.image.initial_bytes),
@@ -171,7 +189,7 @@ pub(crate) fn start(
             admission: Arc::clone(&admission),
             reserve_bytes,
             others: Vec::new(),
-            holder: Holder::new(),
+            slow_clients: Arc::clone(&slow_clients),
             warm: Warm::default(),
             reuse: spec.reuse,
             request_timeout: spec.request_timeout,
@@ -312,8 +330,8 @@ impl Container {
         &self,
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, HandleError> {
-        let answer = serve::handle(&self.shared, request, Origin::External).await;
-        self.shared.host.tally.request(&answer);
+        let mut answer = serve::handle(&self.shared, request, Origin::External).await;
+        serve::conclude(&self.shared, &mut answer);
         serve::finish_batch(&self.shared).await;
         answer
     }
@@ -336,10 +354,15 @@ impl Container {
         let parent = &self.shared;
         check_entry(&image, Entry::Command)?;
         check_strings(&exec.args)?;
-        let permits = command::permits(&parent.host, &image)?;
+        let permits = command::permits(&parent.host, &parent.cpu, &image)?;
         let output = Arc::clone(&exec.output);
         let template = parent.template.exec(exec);
-        let shared = parent.beside(Entry::Command, template, output, Gate::new(1, None));
+        let shared = parent.beside(
+            Entry::Command,
+            template,
+            output,
+            Gate::new(&parent.cpu.starts, 1, None),
+        );
         Ok(Shared { image, ..shared }.begin(Some(permits)))
     }
 
@@ -363,7 +386,12 @@ impl Container {
         }
         let files = Files::new(mounts)?;
         let template = first.template.again(Arc::clone(&output), files);
-        let shared = first.beside(Entry::Http, template, output, first.gate.again());
+        let shared = first.beside(
+            Entry::Http,
+            template,
+            output,
+            first.gate.again(&first.cpu.starts),
+        );
         Ok(shared.begin(None))
     }
 
@@ -411,7 +439,14 @@ impl Container {
         crate::Paused::new(&self.shared.cpu)
     }
 
-    /// The number of requests that wait for the concurrency limit, for memory or for a sandbox.
+    /// Whether requests beyond its explicit concurrency limit wait for CPU time, and so may be shed.
+    #[doc(hidden)]
+    pub fn is_cpu_bound(&self) -> bool {
+        let has_sandboxes = |one: &Shared| one.gate.waiting_for_sandboxes() == 0;
+        self.shared.cpu.starts.is_cpu_bound() && self.shared.components().all(has_sandboxes)
+    }
+
+    /// The number of requests that wait for a CPU, for the concurrency limit, for memory or for a sandbox.
     pub fn queued(&self) -> usize {
         self.shared.components().map(|one| one.gate.queued()).sum()
     }
@@ -463,7 +498,7 @@ impl Shared {
             estimate: Arc::clone(&self.estimate),
             reserve_bytes: 0,
             others: Vec::new(),
-            holder: Holder::new(),
+            slow_clients: Arc::clone(&self.slow_clients),
             warm: Warm::default(),
             reuse: self.reuse,
             p2_requests: self.p2_requests,

@@ -115,7 +115,9 @@ pub enum StartError {
         reason: String,
     },
     /// Every sandbox that commands may use is in use.
-    #[error("all {limit} sandboxes for long-running commands of this node are in use; retrying")]
+    #[error(
+        "all {limit} sandboxes for long-running commands of this node are in use, or the namespace has its share; retrying"
+    )]
     Full {
         /// The number of sandboxes for commands.
         limit: usize,
@@ -144,8 +146,8 @@ pub struct ResizeError {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum HandleError {
-    /// The request queue is full; respond with 503 and `Retry-After`.
-    #[error("the container is busy and its queue is full; try again in {} s", retry_after.as_secs().max(1))]
+    /// The request was shed before it started; respond with 503 and `Retry-After`.
+    #[error("the container is busy and did not start the request; try again in {} s", retry_after.as_secs().max(1))]
     Busy {
         /// When to try again.
         retry_after: Duration,

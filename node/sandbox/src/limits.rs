@@ -1,7 +1,10 @@
 //! The memory limit: of one sandbox, of a container, and of the node.
 
 use crate::admission::{Stalled, Ticket};
+use crate::pool::holds_much;
 use async_trait::async_trait;
+use euston_shares::{Ledger, Tenant};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use wasmtime::ResourceLimiterAsync;
@@ -26,6 +29,8 @@ pub(crate) struct MemoryAccount {
     /// The peak since [`MemoryAccount::mark`].
     high: AtomicU64,
     limit: AtomicU64,
+    /// A container's namespace, and the shares of the node's memory.
+    share: Option<(Tenant, Arc<Mutex<Ledger>>)>,
 }
 
 impl MemoryAccount {
@@ -34,7 +39,23 @@ impl MemoryAccount {
             used: AtomicU64::new(0),
             high: AtomicU64::new(0),
             limit: AtomicU64::new(limit.unwrap_or(u64::MAX)),
+            share: None,
         }
+    }
+
+    /// Also limits a container by the share of its namespace.
+    pub(crate) fn within(mut self, shares: &Arc<Mutex<Ledger>>, namespace: &Tenant) -> Self {
+        self.share = Some((namespace.clone(), Arc::clone(shares)));
+        self
+    }
+
+    /// Whether this container must not keep idle sandboxes, because its namespace holds much of a node that is filling.
+    pub(crate) fn crowds(&self, node: &Self) -> bool {
+        node.is_filling()
+            && self.share.as_ref().is_none_or(|(tenant, shares)| {
+                let shares = shares.lock();
+                holds_much(shares.held(tenant).0, shares.free())
+            })
     }
 
     /// Changes the limit, or fails with the usage if that is higher. A concurrent growth may leave
@@ -73,7 +94,7 @@ impl MemoryAccount {
         self.limit().saturating_sub(self.used())
     }
 
-    /// Whether more than half is used, in which case idle sandboxes are not kept.
+    /// Whether more than half is used.
     pub(crate) fn is_filling(&self) -> bool {
         self.used() > self.limit() / 2
     }
@@ -119,6 +140,9 @@ impl MemoryAccounts {
     fn give_back(&self, bytes: u64) {
         self.container.give_back(bytes);
         self.node.give_back(bytes);
+        if let Some((tenant, shares)) = &self.container.share {
+            shares.lock().remove(tenant, bytes as usize);
+        }
     }
 
     fn take(&self, bytes: u64) -> Result<(), OutOfMemory> {
@@ -134,6 +158,18 @@ impl MemoryAccounts {
             self.container.give_back(bytes);
             return Err(OutOfMemory(format!(
                 "out of memory: all guests of this node hold {} of {}, and this one requested {} more",
+                mib(self.node.used()),
+                mib(self.node.limit()),
+                mib(bytes),
+            )));
+        }
+        if let Some((tenant, shares)) = &self.container.share
+            && !shares.lock().try_add(tenant, bytes as usize)
+        {
+            self.container.give_back(bytes);
+            self.node.give_back(bytes);
+            return Err(OutOfMemory(format!(
+                "out of memory: all guests of this node hold {} of {}, and {} more would exceed the share of this namespace",
                 mib(self.node.used()),
                 mib(self.node.limit()),
                 mib(bytes),
@@ -254,7 +290,7 @@ impl Limits {
     pub(crate) fn is_under_pressure(&self) -> bool {
         self.refused
             || self.denied.is_some()
-            || self.accounts.node.is_filling()
+            || self.accounts.container.crowds(&self.accounts.node)
             || self.ticket.as_ref().is_some_and(Ticket::blocks_others)
     }
 
@@ -406,6 +442,28 @@ mod tests {
         assert!(two.memory_growing(0, 5 * PAGE, None).await.is_err());
         drop(one);
         assert!(two.memory_growing(0, 5 * PAGE, None).await.is_ok());
+    }
+
+    #[test]
+    fn the_containers_of_a_namespace_leave_memory_for_others() {
+        let (node, shares) = (
+            Arc::new(MemoryAccount::new(Some(800))),
+            Arc::new(Mutex::new(Ledger::new(800, 0))),
+        );
+        let container = |namespace| MemoryAccounts {
+            container: Arc::new(
+                MemoryAccount::new(None).within(&shares, &Tenant::namespace(namespace)),
+            ),
+            node: Arc::clone(&node),
+        };
+        let flood: Vec<_> = std::iter::from_fn(|| container("greedy").reserve(10).ok()).collect();
+        let quiet = container("quiet").reserve(10).unwrap();
+        assert!(
+            container("greedy").container.crowds(&node)
+                && !container("quiet").container.crowds(&node)
+        );
+        drop((flood, quiet));
+        assert_eq!((node.used(), shares.lock().free()), (0, 800));
     }
 
     #[test]

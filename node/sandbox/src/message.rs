@@ -5,7 +5,7 @@ use crate::container::Shared;
 use crate::cpu::meter::Metered;
 use crate::cpu::task;
 use crate::error::HandleError;
-use crate::http::gate::Origin;
+use crate::http::gate::{Fresh, Origin};
 use crate::http::serve::{deadline, refused};
 use crate::image::Linked;
 use crate::image::handlers::Message;
@@ -25,10 +25,9 @@ pub(crate) fn handle(
             return Err(HandleError::Stopped);
         }
         let deadline = deadline(shared);
-        let (permits, ticket) = shared
-            .gate
-            .fresh(shared, Origin::External, deadline)
-            .await?;
+        let Fresh {
+            permits, ticket, ..
+        } = shared.gate.fresh(shared, Origin::Trigger, deadline).await?;
         shared.requests.fetch_add(1, Ordering::Relaxed);
         let (sender, result) = tokio::sync::oneshot::channel();
         let shared = Arc::clone(shared);

@@ -21,7 +21,7 @@ pub(crate) struct Machine {
 pub struct PoolPlan {
     /// Sandboxes that can be alive at once.
     pub slots: u32,
-    /// How many of them long-running commands may hold, so that HTTP requests always find some.
+    /// How many of them the long-running commands of one namespace may hold, so that HTTP requests always find some.
     pub command_slots: u32,
     /// Bytes of guest memory that all sandboxes together may hold.
     pub memory_budget_bytes: u64,

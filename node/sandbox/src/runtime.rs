@@ -8,6 +8,7 @@ use crate::error::{ImageError, SandboxError, StartError};
 use crate::host::Linkers;
 use crate::host::open_files::NodeFiles;
 use crate::host::services::Extensions;
+use crate::http::slow_clients::NODE_READ_AHEAD_BYTES;
 use crate::image::Image;
 use crate::image::baseline::{self, Baseline};
 use crate::image::check;
@@ -20,12 +21,12 @@ use crate::image::inspect::{ImageInfo, ImageKind};
 use crate::image::shared::{CodeKey, CodeRequest, CodeSource};
 use crate::limits::MemoryAccount;
 use crate::plan::{Machine, PoolPlan};
-use crate::pool::Pool;
+use crate::pool::Slots;
 use crate::spec::ContainerSpec;
 use crate::tally::{RuntimeMetrics, RuntimeUsage};
 use crate::trim::Trimmer;
 use bytes::Bytes;
-use euston_shares::Tenant;
+use euston_shares::{Ledger, Pool, Tenant};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -33,7 +34,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, Semaphore};
 use wasmtime::Engine;
 
 /// The delay between an image's baseline code and the start of its optimisation, in which its pods start.
@@ -75,7 +75,7 @@ impl RuntimeConfig {
 pub struct Runtime {
     inner: Arc<Host>,
     source: Option<Arc<dyn CodeSource>>,
-    /// Compilations count towards its share.
+    /// Compilations and containers count towards its share.
     tenant: Tenant,
 }
 
@@ -84,12 +84,10 @@ pub(crate) struct Host {
     pub(crate) engine: Engine,
     pub(crate) node_memory: Arc<MemoryAccount>,
     pub(crate) node_files: Arc<NodeFiles>,
-    /// One slot for each memory that may be alive.
-    pub(crate) pool: Arc<Pool>,
-    /// The part of the pool that commands may hold.
-    pub(crate) command_slots: Arc<Semaphore>,
-    /// Notified when no slot is free, so that an idle sandbox releases its own.
-    pub(crate) reclaim: Notify,
+    pub(crate) memory_shares: Arc<Mutex<Ledger>>,
+    pub(crate) pool: Slots,
+    /// The bytes of uploads that are read before their requests start.
+    pub(crate) read_ahead: Pool,
     /// Sandboxes that handle a single request.
     pub(crate) answering: AtomicUsize,
     plan: PoolPlan,
@@ -164,9 +162,12 @@ impl Runtime {
             inner: Arc::new(Host {
                 node_memory,
                 node_files: Arc::new(NodeFiles::detect()),
-                pool: Pool::new(plan.slots),
-                command_slots: Arc::new(Semaphore::new(plan.command_slots as usize)),
-                reclaim: Notify::new(),
+                memory_shares: Arc::new(Mutex::new(Ledger::new(
+                    plan.memory_budget_bytes as usize,
+                    0,
+                ))),
+                pool: Slots::new(plan.slots, plan.command_slots),
+                read_ahead: Pool::new(NODE_READ_AHEAD_BYTES),
                 answering: AtomicUsize::new(0),
                 images: Mutex::new(HashMap::new()),
                 compiler: config.compiler,
@@ -194,7 +195,7 @@ impl Runtime {
         }
     }
 
-    /// The same runtime, whose compilations count towards the share of `tenant`.
+    /// The same runtime, whose compilations and containers count towards the share of `tenant`.
     #[doc(hidden)]
     #[must_use]
     pub fn for_tenant(&self, tenant: &Tenant) -> Self {
@@ -431,7 +432,7 @@ impl Runtime {
         &self,
         components: Vec<(ContainerSpec, Extensions)>,
     ) -> Result<Container, StartError> {
-        container::start(&self.inner, components)
+        container::start(&self.inner, &self.tenant, components)
     }
 }
 

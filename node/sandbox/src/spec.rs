@@ -82,7 +82,8 @@ pub struct ContainerSpec {
     pub cpu_limit_millis: Option<u32>,
     /// How many requests may be in sandboxes at once.
     pub max_concurrent_requests: usize,
-    /// The queue for further requests. By default, four times as many may wait, for 5 seconds.
+    /// The queue for further requests. By default, four times as many may wait, at most 5,000 and for 5 seconds.
+    /// A queue that keeps growing sheds load; one that is set here only if its requests are short and CPU-bound.
     pub queue: Option<Queue>,
     /// Limits sandbox reuse, for guests that support it.
     pub reuse: Reuse,

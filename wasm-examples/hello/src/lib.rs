@@ -67,6 +67,15 @@ fn reply(request: &Request) -> Reply {
             std::thread::sleep(Duration::from_millis(ms));
             Reply::text(200, format!("slept {ms} ms\n"))
         }
+        "/work" => {
+            let number = |name| request.param(name).and_then(|n| n.parse().ok());
+            if let Some(ms) = number("ms") {
+                std::thread::sleep(Duration::from_millis(SLOW_MS_MAX.min(ms)));
+            }
+            let steps = 0..number("n").unwrap_or(0);
+            let hash = steps.fold(1_u64, |hash, n| (hash ^ n).wrapping_mul(hash | 3));
+            Reply::text(200, format!("{hash}\n"))
+        }
         "/spin" => spin(),
         "/alloc" => {
             let asked = request.param("mib").and_then(|mib| mib.parse().ok());

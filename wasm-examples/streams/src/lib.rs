@@ -106,6 +106,13 @@ async fn answer(request: Request, number: u32, at_once: u32) -> Result<Response,
             let url = param("url").unwrap_or_default();
             fetch(&url.replace("%3A", ":").replace("%2F", "/")).await
         }
+        "/work" => {
+            if param("ms").is_some() {
+                monotonic_clock::wait_for(ms * 1_000_000).await;
+            }
+            let hash = (0..count("n", 0)).fold(1_u64, |hash, n| (hash ^ n).wrapping_mul(hash | 3));
+            text(200, format!("{hash}\n"))
+        }
         "/spin" => loop {
             std::hint::black_box(number);
         },

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use euston_api::scaling::{ANSWERED_BY, REQUESTS_AT_ONCE, SCALED_BY};
 use euston_api::standby::ADDRESSES;
+use euston_knative::template::REQUEST_TIMEOUT;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Service;
 
@@ -12,7 +13,7 @@ use super::{annotation, labels};
 /// The annotations for the Services that select a Deployment's pods.
 pub(super) struct Marks<'a> {
     labels: Option<&'a BTreeMap<String, String>>,
-    values: [(&'static str, Option<&'a str>); 4],
+    values: [(&'static str, Option<&'a str>); 5],
 }
 
 impl<'a> Marks<'a> {
@@ -32,6 +33,10 @@ impl<'a> Marks<'a> {
                 (ANSWERED_BY, set),
                 (REQUESTS_AT_ONCE, at_once),
                 (ADDRESSES, standbys),
+                (
+                    REQUEST_TIMEOUT,
+                    template.and_then(|meta| annotation(meta, REQUEST_TIMEOUT)),
+                ),
             ],
         }
     }
@@ -68,9 +73,14 @@ pub(super) fn change<'a>(
         // Wait for the ReplicaSet, so that one write sets all annotations.
         Some(marks) if now(SCALED_BY).is_none() && marks.set().is_none() => return None,
         Some(marks) => marks.values,
-        None if now(SCALED_BY) == Some(by) => {
-            [SCALED_BY, ANSWERED_BY, REQUESTS_AT_ONCE, ADDRESSES].map(|name| (name, None))
-        }
+        None if now(SCALED_BY) == Some(by) => [
+            SCALED_BY,
+            ANSWERED_BY,
+            REQUESTS_AT_ONCE,
+            ADDRESSES,
+            REQUEST_TIMEOUT,
+        ]
+        .map(|name| (name, None)),
         None => return None,
     };
     let news = wanted

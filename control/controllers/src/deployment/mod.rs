@@ -11,6 +11,8 @@ mod plan_tests;
 
 pub(crate) use revision::{by_creation, same_template};
 
+pub(crate) use revision::DESIRED_REPLICAS;
+
 use std::sync::Arc;
 
 use euston_api::canary::{self, Reason};

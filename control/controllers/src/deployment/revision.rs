@@ -15,7 +15,7 @@ use crate::claim::controller_reference;
 use crate::history::short_hash;
 
 pub(super) const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
-pub(super) const DESIRED_REPLICAS: &str = "deployment.kubernetes.io/desired-replicas";
+pub(crate) const DESIRED_REPLICAS: &str = "deployment.kubernetes.io/desired-replicas";
 pub(super) const MAX_REPLICAS: &str = "deployment.kubernetes.io/max-replicas";
 const DEPRECATED_ROLLBACK: &str = "deprecated.deployment.rollback.to";
 

@@ -217,6 +217,7 @@ impl<'a> Workload<'a> {
             let annotations = metadata.annotations.get_or_insert_default();
             annotations.insert(SCALED_BY.to_owned(), format!("{BY_HPA}{name}"));
             annotations.extend(self.pod_annotations().remove_entry(REQUESTS_AT_ONCE));
+            annotations.extend(self.pod_annotations().remove_entry(REQUEST_TIMEOUT));
         }
         Service {
             metadata,

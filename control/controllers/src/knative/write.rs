@@ -9,6 +9,7 @@ use euston_api::scaling::{ANSWERED_BY, REPLICAS_MIN, REQUESTS_AT_ONCE, SCALED_BY
 use euston_api::split::SPLIT;
 use euston_api::standby::ADDRESSES;
 use euston_client::{Api, ObjectKey, errors};
+use euston_knative::template::REQUEST_TIMEOUT;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::Service;
@@ -89,7 +90,13 @@ impl MergeDesired for Service {
             annotation(&service.metadata, SCALED_BY).is_some_and(|by| by.starts_with(BY_HPA))
         };
         if has_hpa(self) || has_hpa(current) {
-            let names = [SCALED_BY, REQUESTS_AT_ONCE, ANSWERED_BY, ADDRESSES];
+            let names = [
+                SCALED_BY,
+                REQUESTS_AT_ONCE,
+                ANSWERED_BY,
+                ADDRESSES,
+                REQUEST_TIMEOUT,
+            ];
             sync_annotations(&names, &self.metadata, &mut object.metadata);
         }
         let wanted = self

@@ -221,6 +221,16 @@ impl PodControl {
         about: &ObjectReference,
         surplus: Vec<Arc<Pod>>,
     ) -> Result<(), (Failure, Error)> {
+        self.delete_within(about, surplus, &|_| None).await
+    }
+
+    /// The same with a grace period in seconds that replaces a pod's own.
+    pub(crate) async fn delete_within(
+        &self,
+        about: &ObjectReference,
+        surplus: Vec<Arc<Pod>>,
+        grace: &(dyn Fn(&Pod) -> Option<u32> + Sync),
+    ) -> Result<(), (Failure, Error)> {
         let namespace = about.namespace.as_deref().unwrap_or_default();
         let api: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
         let api = &api;
@@ -233,10 +243,9 @@ impl PodControl {
                 uid: Some(uid.clone()),
                 resource_version: None,
             };
-            match api
-                .delete(name, &DeleteParams::default().preconditions(preconditions))
-                .await
-            {
+            let mut params = DeleteParams::default().preconditions(preconditions);
+            params.grace_period_seconds = grace(&pod);
+            match api.delete(name, &params).await {
                 Ok(_) => {
                     let message = messages::deleted(about, name);
                     self.recorder

@@ -1,6 +1,7 @@
 //! Maintains the replica count of ReplicaSets and of the older ReplicationControllers.
 
 mod failures;
+mod grace;
 mod kinds;
 mod plan;
 
@@ -146,7 +147,8 @@ impl<O: Replicator> Reconcile for Controller<O> {
                 .create(key, &about, plan.create, |_| body.clone())
                 .await
         } else {
-            self.pods.delete(&about, plan.delete).await
+            let grace = |pod: &Pod| grace::seconds(&rs, pod);
+            self.pods.delete_within(&about, plan.delete, &grace).await
         };
         let failure = result.as_ref().err().map(|(failure, _)| failure.clone());
         let failure = failure.or(crowded);

@@ -98,7 +98,8 @@ impl tower::Service<Request<tonic::body::Body>> for Local {
     }
 
     fn call(&mut self, request: Request<tonic::body::Body>) -> Self::Future {
-        let request = request.map(|body| body.map_err(BoxError::from).boxed_unsync());
+        let mut request = request.map(|body| body.map_err(BoxError::from).boxed_unsync());
+        request.extensions_mut().insert(euston_sandbox::Probe);
         let (net, to) = (self.net.clone(), self.to);
         Box::pin(async move {
             let delivered = net.deliver_local(to, request).await;

@@ -34,6 +34,7 @@ pub(super) async fn get(
         .header("user-agent", "kube-probe/1.37")
         .header("accept", "*/*")
         .header("host", authority)
+        .extension(euston_sandbox::Probe)
         .body(empty())
         .map_err(|error| format!("cannot build the request: {error}"))?;
     for (name, value) in get.headers {

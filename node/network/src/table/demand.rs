@@ -1,18 +1,24 @@
 //! Request counters of the Services that scale with their requests.
 
-use super::{Endpoint, EndpointSet, Service, ServiceTable};
+use super::{Endpoint, EndpointSet, Service, ServiceTable, Window};
 use crate::workload::Workload;
+use euston_shares::{Permit, Tenant};
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::Notify;
-use tokio::sync::futures::Notified;
 use tokio::time::Instant;
 
 /// Requests that one node holds for one Service, a few kilobytes each. Further ones get 503 and
 /// `Retry-After`.
 const HELD_MAX: usize = 5_000;
+/// The same for all Services.
+pub(super) const NODE_HELD_MAX: usize = 20_000;
+/// On a Service, the request timeout of its pods. The autoscaler copies it.
+const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
+/// The longest time that a shed request counts as load: how long a pod lets one wait.
+const SHED_BUSY_MAX: Duration = Duration::from_secs(5);
 /// How long a warm standby serves while no pod arrives, and how long after a request a pod is still
 /// requested for it.
 const STANDBY_MAX: Duration = Duration::from_secs(60);
@@ -29,7 +35,7 @@ pub struct Load {
     /// The active requests that wait for a pod; at least one while a warm standby or a terminating pod serves.
     pub held: usize,
     /// The sum of request durations: it grows by three seconds in a second with three concurrent
-    /// requests.
+    /// requests. A request that is shed counts as if it had waited.
     pub busy: Duration,
     /// The total number of requests.
     pub requests: u64,
@@ -39,8 +45,7 @@ pub struct Load {
 #[derive(Debug, Default)]
 pub struct Demand {
     counts: Mutex<Counts>,
-    /// Notified when another request may be sent.
-    room: Notify,
+    pub(crate) window: Arc<Window>,
     /// Whether the Service is in the set of those that are reported.
     is_read: AtomicBool,
 }
@@ -50,8 +55,10 @@ struct Counts {
     load: Load,
     /// When `busy` was last updated.
     at: Option<Instant>,
-    /// Requests that hold a [`ConcurrencyPermit`].
-    in_flight: usize,
+    /// The moving average of the time between responses that were not shed, and the time of the last.
+    response_gap: Duration,
+    responded: Option<Instant>,
+    request_timeout: Option<Duration>,
     /// The last non-empty set of endpoints.
     last: Option<Arc<EndpointSet>>,
     standby_use: Option<StandbyUse>,
@@ -134,27 +141,37 @@ impl Demand {
     }
 
     /// Counts a request as waiting; `None` if too many are.
-    pub(crate) fn hold(self: &Arc<Self>) -> Option<HeldGuard> {
+    fn hold(self: &Arc<Self>, share: Permit) -> Option<HeldGuard> {
         let mut counts = self.counts.lock();
         if counts.load.held >= HELD_MAX {
             return None;
         }
         counts.load.held += 1;
-        Some(HeldGuard(self.clone()))
+        Some(HeldGuard {
+            demand: self.clone(),
+            _share: share,
+        })
     }
 
-    /// Admits a request if fewer than `most` are in flight.
-    pub(crate) fn try_acquire(self: &Arc<Self>, most: usize) -> Option<ConcurrencyPermit> {
+    pub(crate) fn count_served(&self) {
+        let (now, mut counts) = (Instant::now(), self.counts.lock());
+        let gap = counts
+            .responded
+            .replace(now)
+            .map_or(Duration::ZERO, |at| now - at);
+        counts.response_gap = (counts.response_gap * 7 + gap.min(SHED_BUSY_MAX)) / 8;
+    }
+
+    /// Counts a shed request for as long as the pods take to serve `most` requests, which is their limit. As many shed as served
+    /// requests then ask for as many pods again.
+    pub(crate) fn count_shed(&self, most: usize) {
         let mut counts = self.counts.lock();
-        if counts.in_flight >= most {
-            return None;
-        }
-        counts.in_flight += 1;
-        if counts.in_flight < most {
-            // Wake the next waiter: a new pod may have added capacity.
-            self.room.notify_one();
-        }
-        Some(ConcurrencyPermit(self.clone()))
+        let silence = counts.responded.map_or(SHED_BUSY_MAX, |at| at.elapsed());
+        let time = counts
+            .response_gap
+            .max(silence)
+            .saturating_mul(u32::try_from(most).unwrap_or(u32::MAX));
+        counts.load.busy = counts.load.busy.saturating_add(time.min(SHED_BUSY_MAX));
     }
 
     /// Records a request that a warm standby could serve. Returns whether the standby may, and
@@ -171,9 +188,14 @@ impl Demand {
         (standby_use.expects_pod(), first)
     }
 
-    /// Completes when another request may be sent.
-    pub(crate) fn released(&self) -> Notified<'_> {
-        self.room.notified()
+    pub(crate) fn request_timeout(&self) -> Option<Duration> {
+        self.counts.lock().request_timeout
+    }
+
+    pub(super) fn read_request_timeout(&self, annotations: Option<&BTreeMap<String, String>>) {
+        let seconds = annotations.and_then(|all| all.get(REQUEST_TIMEOUT)?.parse::<u32>().ok());
+        self.counts.lock().request_timeout =
+            seconds.map(|seconds| Duration::from_secs(seconds.into()));
     }
 
     /// The endpoints of the Service have changed.
@@ -185,7 +207,7 @@ impl Demand {
                 counts.is_cold = false;
             }
         } else {
-            self.room.notify_one();
+            self.window.wake();
         }
     }
 
@@ -227,26 +249,23 @@ impl Drop for ActiveGuard {
 }
 
 /// A request that waits for a pod.
-pub(crate) struct HeldGuard(Arc<Demand>);
+pub(crate) struct HeldGuard {
+    demand: Arc<Demand>,
+    _share: Permit,
+}
 
 impl Drop for HeldGuard {
     fn drop(&mut self) {
-        self.0.counts.lock().load.held -= 1;
-    }
-}
-
-/// A request in flight to a pod. Held until the response begins, or until it ends if pods have a
-/// concurrency limit.
-pub(crate) struct ConcurrencyPermit(Arc<Demand>);
-
-impl Drop for ConcurrencyPermit {
-    fn drop(&mut self) {
-        self.0.counts.lock().in_flight -= 1;
-        self.0.room.notify_one();
+        self.demand.counts.lock().load.held -= 1;
     }
 }
 
 impl ServiceTable {
+    /// Counts a request as waiting; `None` if its Service or its namespace has too many.
+    pub(crate) fn hold(&self, demand: &Arc<Demand>, tenant: &Tenant) -> Option<HeldGuard> {
+        demand.hold(self.held_requests.try_acquire(tenant, 1)?)
+    }
+
     /// Begins to count a request; `None` if the Service does not scale with its requests.
     pub(crate) fn begin_request(&self, service: &Service) -> Option<ActiveGuard> {
         self.activate(service, true)
@@ -335,7 +354,9 @@ mod tests {
         tokio::time::advance(second).await;
         drop(first);
         tokio::time::advance(second).await;
-        let held = demand.hold().unwrap();
+        let held = ServiceTable::new("n")
+            .hold(&demand, &Tenant::CLUSTER)
+            .unwrap();
         let (load, idle) = demand.read(true);
         assert_eq!((load.active, load.held, load.requests), (1, 1, 2));
         assert_eq!((load.busy, idle), (4 * second, None));
@@ -385,24 +406,29 @@ mod tests {
         }
     }
 
-    #[test]
-    fn requests_in_flight_are_limited() {
-        let demand = Arc::new(Demand::default());
-        let first = demand.try_acquire(2).unwrap();
-        let second = demand.try_acquire(2).unwrap();
-        assert!(demand.try_acquire(2).is_none());
-        let third = demand.try_acquire(3).unwrap();
-        drop((first, second));
-        assert!(demand.try_acquire(2).is_some());
-        drop(third);
+    #[tokio::test(start_paused = true)]
+    async fn shed_requests_count_as_load() {
+        let demand = Demand::default();
+        for _ in 0..1_000 {
+            tokio::time::advance(Duration::from_millis(10)).await;
+            demand.count_served();
+            demand.count_shed(100);
+        }
+        // In 10 s, about 100 at a time.
+        assert!((950..=1_000).contains(&demand.read(true).0.busy.as_secs()));
     }
 
     #[test]
-    fn held_requests_are_limited() {
-        let demand = Arc::new(Demand::default());
-        let held: Vec<_> = (0..HELD_MAX).map(|_| demand.hold().unwrap()).collect();
-        assert!(demand.hold().is_none());
-        drop(held);
-        assert!(demand.hold().is_some());
+    fn held_requests_are_limited_by_service_and_by_namespace() {
+        let table = ServiceTable::new("n");
+        let fill = |namespace| {
+            let (demand, tenant) = (Arc::default(), Tenant::namespace(namespace));
+            std::iter::from_fn(|| table.hold(&demand, &tenant)).collect::<Vec<_>>()
+        };
+        let flood = ["greedy"; 5].map(fill);
+        assert_eq!((flood[0].len(), flood[4].len()), (HELD_MAX, 0));
+        assert!(fill("quiet").len() > 2_000);
+        drop(flood);
+        assert_eq!(fill("greedy").len(), HELD_MAX);
     }
 }

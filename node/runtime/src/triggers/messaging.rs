@@ -11,6 +11,7 @@ use euston_interfaces::Export;
 use euston_interfaces::policy::Capabilities;
 use euston_sandbox::messaging::Error;
 use euston_sandbox::{Component, LogLevel, Output, Permission};
+use euston_shares::{Permit, Pool, Tenant};
 use futures::stream::{FuturesUnordered, StreamExt};
 use k8s_openapi::api::core::v1::PodSpec;
 use prost::Message as _;
@@ -27,13 +28,15 @@ const LOG_CONTEXT: &str = "messaging";
 const AT_ONCE: usize = 32;
 /// Of the messages that wait for the handler. Further ones are dropped.
 const QUEUE_BYTES_MAX: usize = 8 << 20;
+/// The same for all containers of a node.
+pub(crate) const NODE_QUEUE_BYTES_MAX: usize = 256 << 20;
 /// What a message takes in the queue besides its content.
 const OVERHEAD_BYTES: usize = 256;
 /// A pod that is suspended for this long leaves its group.
 const SUSPENSION_MAX: Duration = Duration::from_secs(1);
 
-/// A waiting message, with its share of [`QUEUE_BYTES_MAX`].
-type Queued = (Message, OwnedSemaphorePermit);
+/// A waiting message, with its part of both limits.
+type Queued = (Message, (OwnedSemaphorePermit, Permit));
 
 /// The subscription of a container that is about to start.
 pub(crate) struct Plan {
@@ -113,6 +116,7 @@ impl Plan {
         self: Box<Self>,
         component: Component,
         at_once: Option<usize>,
+        share: (Pool, Tenant),
     ) -> Box<Subscriber> {
         let tokens: [CancellationToken; 3] = Default::default();
         let [subscribed, closing, drained] = tokens.clone();
@@ -120,7 +124,10 @@ impl Plan {
             let _drained = drained.drop_guard();
             let (queue, waiting) = mpsc::channel(QUEUE_BYTES_MAX / OVERHEAD_BYTES);
             let handling = self.handle_all(&component, waiting, at_once.unwrap_or(AT_ONCE));
-            tokio::join!(self.subscribe(queue, &subscribed, &closing), handling);
+            tokio::join!(
+                self.subscribe(queue, share, &subscribed, &closing),
+                handling
+            );
         });
         let [subscribed, closing, drained] = tokens;
         Box::new(Subscriber {
@@ -135,10 +142,11 @@ impl Plan {
     async fn subscribe(
         &self,
         queue: mpsc::Sender<Queued>,
+        share: (Pool, Tenant),
         subscribed: &CancellationToken,
         closing: &CancellationToken,
     ) {
-        let enqueue = enqueuer(queue, self.output.clone());
+        let enqueue = enqueuer(queue, share, self.output.clone());
         let report = |failure: Option<Error>| match failure {
             Some(error) => self.log(
                 LogLevel::Warn,
@@ -223,14 +231,19 @@ impl Plan {
 /// Adds messages to the queue. Counts those that do not fit, and logs the count at growing intervals.
 fn enqueuer(
     queue: mpsc::Sender<Queued>,
+    (node, tenant): (Pool, Tenant),
     output: Arc<dyn Output>,
 ) -> impl Fn(Message) + Clone + Send + Sync + 'static {
     let room = Arc::new(Semaphore::new(QUEUE_BYTES_MAX));
     let dropped = Arc::new(AtomicU64::new(0));
     move |message| {
         let bytes = u32::try_from(message.encoded_len() + OVERHEAD_BYTES).unwrap_or(u32::MAX);
-        let permit = room.clone().try_acquire_many_owned(bytes);
-        if permit.is_ok_and(|permit| queue.try_send((message, permit)).is_ok()) {
+        let permit = room
+            .clone()
+            .try_acquire_many_owned(bytes)
+            .ok()
+            .zip(node.try_acquire(&tenant, bytes as usize));
+        if permit.is_some_and(|permit| queue.try_send((message, permit)).is_ok()) {
             return;
         }
         let total = dropped.fetch_add(1, Ordering::Relaxed) + 1;
@@ -262,7 +275,11 @@ mod tests {
     fn a_full_queue_drops_and_counts_messages_until_it_has_room() {
         let (queue, mut waiting) = mpsc::channel(100);
         let log = Arc::new(Log::default());
-        let enqueue = enqueuer(queue, log.clone());
+        let enqueue = enqueuer(
+            queue,
+            (Pool::new(NODE_QUEUE_BYTES_MAX), Tenant::namespace("a")),
+            log.clone(),
+        );
         let message = Message {
             body: vec![0; 1 << 20].into(),
             ..Message::default()
@@ -273,5 +290,21 @@ mod tests {
         drop(waiting.try_recv().unwrap());
         enqueue(message);
         assert_eq!(waiting.len(), 7);
+    }
+
+    #[test]
+    fn the_queues_of_a_namespace_leave_room_for_others() {
+        let node = Pool::new(64 * OVERHEAD_BYTES);
+        let queues = ["greedy", "greedy", "quiet"].map(|namespace| {
+            let (queue, waiting) = mpsc::channel(100);
+            let enqueue = enqueuer(
+                queue,
+                (node.clone(), Tenant::namespace(namespace)),
+                Arc::new(Log::default()),
+            );
+            (0..100).for_each(|_| enqueue(Message::default()));
+            waiting
+        });
+        assert_eq!(queues.map(|waiting| waiting.len()), [56, 0, 7]);
     }
 }

@@ -2,11 +2,15 @@
 
 use super::budget::Budget;
 use super::class::{Class, Classifier, Sample};
+use super::file_calls::FileCalls;
+use super::namespace::Namespace;
 use super::rounds::{Quota, Wait, Work};
 use super::scheduler::Share;
-use super::start::StartQueue;
+use super::start::{StartPermit, StartQueue};
 use super::threads::Lanes;
+use crate::limits::MemoryAccount;
 use crate::spec::Permission;
+use euston_shares::Tenant;
 use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -15,9 +19,17 @@ use std::time::{Duration, Instant};
 /// Guests without permission to run ask for it again this often.
 const ASK_AGAIN: Duration = Duration::from_millis(10);
 
+/// New requests that wait for a round without counting as runnable. Further ones wait in the start queue, which sheds load.
+const ROUND_BACKLOG: usize = 128;
+
 /// Shared by all sandboxes of one container.
 #[derive(Debug)]
 pub(crate) struct CpuAccount {
+    pub(crate) tenant: Tenant,
+    pub(crate) namespace: Arc<Namespace>,
+    /// See [`Namespace::count_active`].
+    seen: AtomicU64,
+    pub(super) file_calls: FileCalls,
     used_nanos: AtomicU64,
     /// Changes when the container is resized.
     budget: RwLock<Option<Budget>>,
@@ -30,7 +42,7 @@ pub(crate) struct CpuAccount {
     permission: Option<Arc<dyn Permission>>,
     /// The number of live [`Paused`] guards.
     pauses: AtomicU32,
-    pub(crate) starts: StartQueue,
+    pub(crate) starts: Arc<StartQueue>,
     /// Whether other containers had run recently at the end of its last slice.
     has_neighbours: AtomicBool,
     pub(super) activity_tag: u64,
@@ -44,10 +56,18 @@ impl CpuAccount {
         lanes: &Arc<Lanes>,
         permission: Option<Arc<dyn Permission>>,
         activity_tag: u64,
+        tenant: Tenant,
+        node_memory: Arc<MemoryAccount>,
     ) -> Self {
         let now = Instant::now();
         let share = Arc::new(Share::new(request_millis));
+        let starts = StartQueue::new(node_memory, lanes.handle(false).clone());
+        starts.set_cpus(cpus(limit_millis, lanes));
         Self {
+            namespace: lanes.namespaces.of(&tenant, now),
+            tenant,
+            seen: AtomicU64::new(0),
+            file_calls: FileCalls::default(),
             used_nanos: AtomicU64::new(0),
             budget: RwLock::new(budget(limit_millis, now)),
             is_limited: AtomicBool::new(limit_millis.is_some()),
@@ -57,13 +77,13 @@ impl CpuAccount {
             lanes: Arc::clone(lanes),
             permission,
             pauses: AtomicU32::new(0),
-            starts: StartQueue::new(lanes.workers),
+            starts,
             has_neighbours: AtomicBool::new(true),
             activity_tag,
         }
     }
 
-    pub(super) fn may_run(&self) -> bool {
+    pub(crate) fn may_run(&self) -> bool {
         self.pauses.load(Ordering::Relaxed) == 0
             && self.permission.as_ref().is_none_or(|p| p.is_given())
     }
@@ -71,6 +91,7 @@ impl CpuAccount {
     /// Changes request and limit from now on; debts under the old limit are forgiven.
     pub(crate) fn resize(&self, request_millis: Option<u32>, limit_millis: Option<u32>) {
         self.share.resize(request_millis);
+        self.starts.set_cpus(cpus(limit_millis, &self.lanes));
         let mut current = self.budget.write();
         *current = budget(limit_millis, Instant::now());
         self.is_limited.store(current.is_some(), Ordering::Relaxed);
@@ -95,25 +116,40 @@ impl CpuAccount {
             Class::Computing => true,
         };
         // The container may have been idle since its last slice.
-        is_low(self.classifier.class())
-            && is_low(self.classifier.record(Instant::now(), Sample::default()))
+        let classifier = self.deciding_classifier();
+        is_low(classifier.class()) && is_low(classifier.record(Instant::now(), Sample::default()))
+            || self.file_calls.exceed_share() && self.namespace.has_neighbours()
+    }
+
+    fn deciding_classifier(&self) -> &Classifier {
+        match self.classifier.class() {
+            Class::Light => &self.namespace.light,
+            _ => &self.classifier,
+        }
     }
 
     /// What work on the request threads must wait for, if anything.
     pub(super) fn enter_round(&self, work: Work) -> Option<Wait> {
-        if self.classifier.class() == Class::Light {
+        if self.deciding_classifier().class() == Class::Light {
             return None;
         }
         self.lanes.rounds.enter(&self.quota, work)
     }
 
     /// Waits until the container's share of the request threads allows a new request. False if the deadline comes first.
-    pub(crate) async fn admit(&self, deadline: tokio::time::Instant) -> bool {
+    pub(crate) async fn admit(
+        &self,
+        start: &mut Option<StartPermit>,
+        deadline: tokio::time::Instant,
+    ) -> bool {
         if self.has_low_priority() {
             return true;
         }
         match self.enter_round(Work::New) {
-            Some(wait) => tokio::time::timeout_at(deadline, wait).await.is_ok(),
+            Some(wait) => {
+                start.take_if(|_| self.quota.waiting() <= ROUND_BACKLOG);
+                tokio::time::timeout_at(deadline, wait).await.is_ok()
+            }
             None => true,
         }
     }
@@ -128,7 +164,13 @@ impl CpuAccount {
         }
         self.with_budget(|budget| budget.charge(now, sample.used));
         sample.is_contended |= has_neighbours;
-        self.classifier.record(now, sample)
+        let own = self.classifier.record(now, sample);
+        let class = self.namespace.record(now, own, sample);
+        if class != Class::Light {
+            self.share
+                .divide(|| self.namespace.count_active(now, &self.seen));
+        }
+        class
     }
 
     pub(super) fn charge_round(&self, used: Duration) {
@@ -175,6 +217,11 @@ impl Drop for Paused {
     fn drop(&mut self) {
         self.0.pauses.fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+/// The CPUs that a container can use.
+fn cpus(limit_millis: Option<u32>, lanes: &Lanes) -> f64 {
+    (f64::from(limit_millis.unwrap_or(u32::MAX).max(1)) / 1000.0).min(lanes.workers as f64)
 }
 
 fn budget(limit_millis: Option<u32>, now: Instant) -> Option<Budget> {

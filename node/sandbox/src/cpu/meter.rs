@@ -3,11 +3,13 @@
 use super::account::CpuAccount;
 use super::batch;
 use super::class::{Class, Sample};
+use super::file_calls::{self, FileCall};
 use super::rounds::{Wait, Work};
 use super::scheduler::Ticket;
 use super::slice::{self, Slice};
-use super::start::{HOLD_MAX, StartPermit};
+use super::start::{HOLD_MAX, HOLD_MIN, StartPermit};
 use euston_platform::activity;
+use parking_lot::Mutex;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -37,6 +39,23 @@ pub(crate) struct Metered<F> {
     unbroken: Duration,
     serves_requests: bool,
     start: Option<StartPermit>,
+    inbox: Option<Inbox>,
+    /// It has blocked since its last request began.
+    has_blocked: bool,
+    file_call: Option<FileCall>,
+}
+
+/// Tells the meter of a reused sandbox that a request has begun in the current slice.
+#[derive(Clone, Default)]
+pub(crate) struct Inbox(Arc<Mutex<Option<Begun>>>);
+
+/// A request's permit, and whether earlier requests may resume in the same slices.
+type Begun = (Option<StartPermit>, bool);
+
+impl Inbox {
+    pub(crate) fn put(&self, start: Option<StartPermit>, has_others: bool) {
+        let _earlier = self.0.lock().replace((start, has_others));
+    }
 }
 
 /// The permission to run one slice.
@@ -61,14 +80,32 @@ impl<F: Future> Metered<F> {
             unbroken: Duration::ZERO,
             serves_requests: false,
             start: None,
+            inbox: None,
+            has_blocked: false,
+            file_call: None,
         }
     }
 
-    /// Marks the guest as an HTTP handler. It holds `permit` until it first blocks, or has computed for long.
+    /// Marks the guest as an HTTP handler. It counts as runnable, at first with `permit`, unless it blocks or has computed for long.
     pub(crate) fn serving(mut self, permit: Option<StartPermit>) -> Self {
         self.serves_requests = true;
         self.start = permit;
         self
+    }
+
+    pub(crate) fn with_inbox(mut self, inbox: Inbox) -> Self {
+        self.inbox = Some(inbox);
+        self
+    }
+
+    /// Called when the guest has to wait for a CPU.
+    fn count_as_runnable(&mut self) {
+        let starts = &self.account.starts;
+        if !self.serves_requests || self.unbroken > HOLD_MIN && self.unbroken > starts.hold() {
+            self.start = None;
+        } else if self.start.is_none() {
+            self.start = Some(starts.force());
+        }
     }
 
     fn poll_grant(&mut self, cx: &mut Context<'_>) -> Poll<Grant> {
@@ -130,7 +167,11 @@ impl<F: Future> Future for Metered<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.get_mut();
-        let Grant { now, is_turn } = ready!(this.poll_grant(cx));
+        let Poll::Ready(Grant { now, is_turn }) = this.poll_grant(cx) else {
+            this.count_as_runnable();
+            return Poll::Pending;
+        };
+        this.file_call = None;
         let account = &*this.account;
         let mut turn = is_turn.then(|| Turn {
             account,
@@ -148,10 +189,31 @@ impl<F: Future> Future for Metered<F> {
         let (now, used) = (elapsed.end, elapsed.cpu);
         batch::record(account, used);
         let is_interrupted = result.is_pending() && slice::was_interrupted();
+        if file_calls::take() && result.is_pending() && !is_interrupted {
+            this.file_call = Some(
+                account
+                    .file_calls
+                    .begin(&account.lanes.blocking, &account.tenant),
+            );
+        }
+        if let Some((start, has_others)) =
+            this.inbox.as_ref().and_then(|inbox| inbox.0.lock().take())
+        {
+            (this.start, this.has_blocked, this.unbroken) = (start, has_others, Duration::ZERO);
+        }
         let unbroken = this.unbroken + used;
         this.unbroken = unbroken * u32::from(is_interrupted);
-        if !is_interrupted || unbroken > HOLD_MAX {
-            this.start = None;
+        if this.serves_requests
+            && this.has_blocked
+            && (COMPUTATION_MIN..HOLD_MAX).contains(&unbroken)
+        {
+            account.starts.deferred(used);
+        }
+        if !is_interrupted {
+            if this.serves_requests && unbroken > HOLD_MIN / 8 {
+                account.starts.computed(unbroken);
+            }
+            (this.start, this.has_blocked) = (None, true);
         }
         let sample = Sample {
             used,
@@ -171,6 +233,10 @@ impl<F: Future> Future for Metered<F> {
             }
         } else if class == Class::Busy {
             account.charge_round(used);
+        }
+        drop(turn);
+        if is_interrupted {
+            this.count_as_runnable();
         }
         result
     }

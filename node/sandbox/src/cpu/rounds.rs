@@ -70,6 +70,10 @@ impl Quota {
             state: Mutex::default(),
         })
     }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.state.lock().waiting.len()
+    }
 }
 
 #[derive(Debug)]

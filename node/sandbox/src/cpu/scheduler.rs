@@ -25,11 +25,15 @@ const EXPECTED: Duration = Duration::from_millis(1);
 pub(crate) struct Share {
     id: u64,
     weight: AtomicU64,
-    /// Virtual nanoseconds. This field and the next change only under the lock of
+    /// The containers of a namespace that have no CPU request divide one weight between them.
+    divisor: AtomicU64,
+    /// Virtual nanoseconds. This field and the following ones change only under the lock of
     /// [`FairScheduler`].
     spent: AtomicU64,
     /// Turns in progress.
     running: AtomicU64,
+    /// The virtual time that they were charged in advance, since the weight may change meanwhile.
+    advance: AtomicU64,
 }
 
 impl Share {
@@ -39,8 +43,10 @@ impl Share {
         Self {
             id: NEXT.fetch_add(1, Ordering::Relaxed),
             weight: AtomicU64::new(weight(request_millis)),
+            divisor: AtomicU64::new(1),
             spent: AtomicU64::new(0),
             running: AtomicU64::new(0),
+            advance: AtomicU64::new(0),
         }
     }
 
@@ -49,8 +55,18 @@ impl Share {
         self.id
     }
 
+    /// In millionths of a CPU.
     pub(super) fn weight(&self) -> u64 {
-        self.weight.load(Ordering::Relaxed)
+        (self.weight.load(Ordering::Relaxed) * 1000 / self.divisor.load(Ordering::Relaxed)).max(1)
+    }
+
+    /// Divides the weight by `count`, unless the container has a CPU request.
+    pub(super) fn divide(&self, count: impl FnOnce() -> u64) {
+        let has_request = self.weight.load(Ordering::Relaxed) > WEIGHT_MIN.into();
+        let divisor = if has_request { 1 } else { count() };
+        if self.divisor.load(Ordering::Relaxed) != divisor {
+            self.divisor.store(divisor, Ordering::Relaxed);
+        }
     }
 
     /// Applies a new CPU request to future usage.
@@ -60,7 +76,7 @@ impl Share {
 
     /// Converts CPU time to virtual time. They are equal for a weight of one CPU.
     fn of(&self, time: Duration) -> u64 {
-        u64::try_from(time.as_nanos() * 1000 / u128::from(self.weight())).unwrap_or(u64::MAX)
+        u64::try_from(time.as_nanos() * 1_000_000 / u128::from(self.weight())).unwrap_or(u64::MAX)
     }
 }
 
@@ -186,18 +202,22 @@ impl Order {
 
     fn begin(&mut self, share: &Share) {
         share.running.fetch_add(1, Ordering::Relaxed);
-        self.charge(share, EXPECTED, Duration::ZERO);
+        let expected = share.of(EXPECTED);
+        share.advance.fetch_add(expected, Ordering::Relaxed);
+        self.charge(share, expected, 0);
     }
 
     fn end(&mut self, share: &Share, used: Duration) {
-        share.running.fetch_sub(1, Ordering::Relaxed);
-        self.charge(share, used, EXPECTED);
+        let turns = share.running.fetch_sub(1, Ordering::Relaxed);
+        let expected = share.advance.load(Ordering::Relaxed) / turns.max(1);
+        share.advance.fetch_sub(expected, Ordering::Relaxed);
+        self.charge(share, share.of(used), expected);
     }
 
     /// Adds `used` to what a container has spent, and takes off what was `expected` before.
-    fn charge(&mut self, share: &Share, used: Duration, expected: Duration) {
+    fn charge(&mut self, share: &Share, used: u64, expected: u64) {
         let before = share.spent.load(Ordering::Relaxed);
-        let after = (before.saturating_add(share.of(used))).saturating_sub(share.of(expected));
+        let after = before.saturating_add(used).saturating_sub(expected);
         share.spent.store(after, Ordering::Relaxed);
         if self.first.remove(&(before, share.id)) {
             self.first.insert((after, share.id));

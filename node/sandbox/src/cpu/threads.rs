@@ -2,10 +2,12 @@
 
 use super::batch;
 use super::class::Contention;
+use super::namespace::Namespaces;
 use super::rounds::Rounds;
 use super::scheduler::FairScheduler;
 use super::ticker::RunningGuests;
 use crate::error::SandboxError;
+use euston_shares::Pool;
 use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Instant;
@@ -45,6 +47,8 @@ pub(crate) struct Lanes {
     pub(super) rounds: Arc<Rounds>,
     pub(super) turns: FairScheduler,
     pub(super) contention: Contention,
+    pub(super) namespaces: Namespaces,
+    pub(super) blocking: Pool,
     pub(super) pulse: Arc<RunningGuests>,
 }
 
@@ -95,6 +99,8 @@ impl Threads {
                 rounds,
                 turns: FairScheduler::new(workers),
                 contention: Contention::new(Instant::now()),
+                namespaces: Namespaces::new(Instant::now()),
+                blocking: Pool::new(BLOCKING_THREADS),
                 pulse,
             }),
             runtimes: Some([requests, low_priority]),

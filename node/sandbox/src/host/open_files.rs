@@ -2,54 +2,57 @@
 //!
 //! Each uses a file descriptor of the node's process, which could neither accept a connection nor
 //! write a log without any left. wasmtime opens the files and has only a per-sandbox limit, so they
-//! are counted during file system calls, per container and per node.
+//! are counted during file system calls, and the node shares them among its tenants.
 
+use crate::cpu::file_calls;
 use euston_platform::descriptors::{self, Class};
+use euston_shares::{Ledger, Tenant};
+use parking_lot::Mutex;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use wasmtime::component::ResourceTable;
 use wasmtime_wasi::filesystem::Descriptor;
 
-/// Files that a sandbox may always have open, including its volumes.
+/// Files that a namespace may always have open.
 const ALWAYS: usize = 8;
 /// Files are recounted after `open / PART` calls, each of which may have opened one.
 const PART: usize = 4;
 
 /// A node's count of open files, and its limit.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct NodeFiles {
-    open: AtomicUsize,
+    open: Mutex<Ledger>,
     max: usize,
 }
 
 impl NodeFiles {
     pub(crate) fn new(max: usize) -> Self {
         Self {
-            open: AtomicUsize::new(0),
+            open: Mutex::new(Ledger::new(max, 0)),
             max,
         }
     }
 
-    /// Allows half of the process's file descriptor limit.
+    /// Allows a quarter of the process's file descriptor limit.
     pub(crate) fn detect() -> Self {
-        Self::new(descriptors::limit() / 2)
+        Self::new(descriptors::limit() / 4)
     }
 }
 
-/// The counts of a container and of its node.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct FileAccounts {
-    container: Arc<AtomicUsize>,
-    node: Arc<NodeFiles>,
-}
+/// A container's tenant, and the count of its node.
+#[derive(Debug, Clone)]
+pub(crate) struct FileAccounts(Arc<(Arc<NodeFiles>, Tenant)>);
 
 impl FileAccounts {
-    pub(crate) fn new(node: Arc<NodeFiles>) -> Self {
-        Self {
-            container: Arc::default(),
-            node,
-        }
+    pub(crate) fn new(node: Arc<NodeFiles>, tenant: Tenant) -> Self {
+        Self(Arc::new((node, tenant)))
+    }
+}
+
+#[cfg(test)]
+impl Default for FileAccounts {
+    fn default() -> Self {
+        Self::new(Arc::new(NodeFiles::detect()), Tenant::CLUSTER)
     }
 }
 
@@ -73,6 +76,7 @@ impl OpenFiles {
     /// Called before a file system call. If the sandbox is over the limit, closes all its handles
     /// so that the call traps, and returns the reason.
     pub(crate) fn look(&mut self, table: &mut ResourceTable) -> Option<String> {
+        file_calls::record();
         if self.calls_left > 0 {
             self.calls_left -= 1;
             return None;
@@ -97,22 +101,21 @@ impl OpenFiles {
         Some(why)
     }
 
-    /// Updates the counts. A container may have as many files open as remain free for all others.
+    /// Updates the count. Returns the reason if it has grown beyond the tenant's share.
     fn count(&mut self, open: usize) -> Option<String> {
-        let (before, node) = (self.held, &self.accounts.node);
-        self.held = open;
-        let update = |all: &AtomicUsize| {
-            if open >= before {
-                all.fetch_add(open - before, Ordering::Relaxed) + (open - before)
-            } else {
-                all.fetch_sub(before - open, Ordering::Relaxed) - (before - open)
-            }
-        };
-        let (container, all) = (update(&self.accounts.container), update(&node.open));
-        let free = node.max.saturating_sub(all);
-        (open > ALWAYS && container > free).then(|| {
+        let before = std::mem::replace(&mut self.held, open);
+        if open == before {
+            return None;
+        }
+        let (node, tenant) = &*self.accounts.0;
+        let mut ledger = node.open.lock();
+        let fits = ledger.admits(tenant, open.saturating_sub(before));
+        ledger.remove(tenant, before);
+        ledger.add(tenant, open);
+        let ((namespace, application), all) = (ledger.held(tenant), node.max - ledger.free());
+        (!fits && namespace > ALWAYS).then(|| {
             format!(
-                "too many open files: the container has {container}, and all guests of this node have {all} of {}",
+                "too many open files: the application has {application}, its namespace {namespace}, and all guests of this node {all} of {}",
                 node.max
             )
         })
@@ -130,26 +133,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_container_may_have_as_many_files_as_are_left_for_others() {
-        let node = Arc::new(NodeFiles::new(100));
-        let container = || FileAccounts::new(Arc::clone(&node));
-        let accounts = container();
-        let mut one = OpenFiles::new(accounts.clone());
-        let mut two = OpenFiles::new(accounts);
-        assert_eq!(one.count(40), None);
-        assert_eq!(two.count(10), None);
-        let why = two.count(11).expect("more than are free");
-        assert!(
-            why.contains("has 51, and all guests of this node have 51 of 100"),
-            "{why}"
-        );
-        assert_eq!(two.count(8), None, "so many are always free");
-        let mut other = OpenFiles::new(container());
-        assert_eq!(other.count(26), None);
-        assert!(other.count(27).is_some());
-        drop((one, two));
-        assert_eq!(other.count(50), None);
-        drop(other);
-        assert_eq!(node.open.load(Ordering::Relaxed), 0);
+    fn a_namespace_leaves_files_for_others_however_many_sandboxes_it_has() {
+        let node = Arc::new(NodeFiles::new(160));
+        let open = |namespace, application: usize, count| {
+            let tenant = Tenant::application(namespace, application.to_string());
+            let mut sandbox = OpenFiles::new(FileAccounts::new(Arc::clone(&node), tenant));
+            sandbox.count(count).map_or(Ok(sandbox), Err)
+        };
+        let flood: Vec<_> = (0..100).flat_map(|n| open("greedy", n, 4)).collect();
+        let why = open("greedy", 0, 4).unwrap_err();
+        assert!(why.contains("has 8, its namespace 144, and all"), "{why}");
+        assert!(open("quiet", 0, 16).is_ok());
+        drop(flood);
+        assert_eq!(node.open.lock().free(), 160);
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod memory_budget;
 pub(crate) mod p2;
 pub(crate) mod reuse;
 pub(crate) mod serve;
+pub(crate) mod slow_clients;
 
 /// How long an idle sandbox is kept. A longer time gains little for a container that is rarely called, and ten thousand such
 /// containers would fill the node's pool.

@@ -4,7 +4,8 @@ use crate::container::Shared;
 use crate::cpu::{batch, task};
 use crate::error::HandleError;
 use crate::http::body::{Body, BoxError};
-use crate::http::gate::{Origin, RETRY_AFTER};
+use crate::http::gate::{Origin, Probe, RETRY_AFTER};
+use crate::http::slow_clients::{Direction, ReadAhead};
 use crate::http::{buffered, p2, reuse};
 use crate::image::Http;
 use crate::limits::Limits;
@@ -13,10 +14,18 @@ use crate::trap::Failure;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{HeaderValue, header};
-use http_body::Frame;
+use http_body::{Body as _, Frame};
+use http_body_util::BodyExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::time::Instant;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+/// How long a body of unknown length is read ahead if a sandbox is free. Its client may wait for the response before it sends more.
+const READ_AHEAD_MAX: Duration = Duration::from_secs(1);
+
+type Handled = Result<http::Response<Body>, HandleError>;
 
 /// Boxed, so that the request path is compiled in this crate and with its optimisation level.
 #[inline(never)]
@@ -24,19 +33,92 @@ pub(crate) fn handle(
     shared: &Arc<Shared>,
     request: http::Request<Body>,
     origin: Origin,
-) -> BoxFuture<'_, Result<http::Response<Body>, HandleError>> {
+) -> BoxFuture<'_, Handled> {
     // The token is taken before `closing` is read, so that a drain either waits for this request or rejects it.
     let token = shared.guests.token();
     // A request that is being drained may still call other components.
-    let closed = origin == Origin::External && shared.closing.load(Ordering::SeqCst);
-    match shared.http_handler().filter(|_| !closed) {
-        _ if shared.gateway.is_some() && !closed => {
-            Box::pin(buffered::handle(shared, token, request, origin))
+    if origin == Origin::External && shared.closing.load(Ordering::SeqCst) {
+        return Box::pin(async { Err(HandleError::Stopped) });
+    }
+    let origin = request
+        .extensions()
+        .get::<Probe>()
+        .map_or(origin, |_| Origin::Probe);
+    let deadline = deadline(shared);
+    if origin != Origin::External || request.body().is_end_stream() {
+        return dispatch(shared, token, request, origin, deadline);
+    }
+    task::in_box(|| async move {
+        let request = receive(shared, request, deadline).await?;
+        dispatch(shared, token, request, origin, deadline).await
+    })
+}
+
+fn dispatch(
+    shared: &Arc<Shared>,
+    token: TaskTrackerToken,
+    request: http::Request<Body>,
+    origin: Origin,
+    deadline: Instant,
+) -> BoxFuture<'_, Handled> {
+    match (shared.http_handler(), &shared.gateway) {
+        (Some(Http::Spin1(_)), _) | (_, Some(_)) => {
+            Box::pin(buffered::handle(shared, token, request, origin, deadline))
         }
-        Some(Http::Spin1(_)) => Box::pin(buffered::handle(shared, token, request, origin)),
-        Some(Http::P2(_)) => task::in_box(|| p2::handle(shared, token, request, origin)),
-        Some(Http::P3(pre)) => task::in_box(|| reuse::handle(shared, pre, token, request, origin)),
-        None => Box::pin(async { Err(HandleError::Stopped) }),
+        (Some(Http::P2(_)), _) => {
+            task::in_box(|| p2::handle(shared, token, request, origin, deadline))
+        }
+        (Some(Http::P3(pre)), _) => {
+            task::in_box(|| reuse::handle(shared, pre, token, request, origin, deadline))
+        }
+        (None, _) => Box::pin(async { Err(HandleError::Stopped) }),
+    }
+}
+
+/// Prepares an upload, so that its client cannot hold up others.
+async fn receive(
+    shared: &Shared,
+    mut request: http::Request<Body>,
+    deadline: Instant,
+) -> Result<http::Request<Body>, HandleError> {
+    let (clients, is_explicit) = (&shared.slow_clients, shared.gate.is_explicit());
+    let kind = request.headers().get(header::CONTENT_TYPE);
+    // Its streams may pause, and an explicit limit counts them.
+    let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+    if is_grpc && is_explicit {
+        return Ok(request);
+    }
+    let has_length = request.headers().contains_key(header::CONTENT_LENGTH);
+    if (has_length && is_explicit || !is_grpc && shared.gate.has_many_uploads(shared))
+        && let Some(permit) = shared.host.read_ahead.try_acquire(&shared.cpu.tenant, 0)
+    {
+        let mut body = ReadAhead::new(std::mem::take(request.body_mut()), permit);
+        let bad = |why: &str| HandleError::BadRequest(format!("its body {why}"));
+        loop {
+            let until = deadline.min(Instant::now() + READ_AHEAD_MAX);
+            let filled = shared.unless_killed(tokio::time::timeout_at(until, body.fill()));
+            match filled.await.ok_or(HandleError::Stopped)? {
+                Ok(Err(error)) => return Err(bad(&format!("was interrupted: {error}"))),
+                Err(_) if until == deadline => return Err(bad("did not arrive in time")),
+                Err(_) if has_length || clients.uploads() > 0 && !shared.gate.has_room() => {}
+                _ => break,
+            }
+        }
+        *request.body_mut() = body.boxed_unsync();
+    }
+    clients.watch(request.body_mut(), Direction::Upload);
+    Ok(request)
+}
+
+/// Counts the outcome of an external request, and watches the client of a response that is not complete.
+pub(crate) fn conclude(shared: &Shared, outcome: &mut Handled) {
+    shared.host.tally.request(outcome);
+    if let Ok(response) = outcome
+        && response.body().size_hint().exact().is_none()
+    {
+        shared
+            .slow_clients
+            .watch(response.body_mut(), Direction::Download);
     }
 }
 

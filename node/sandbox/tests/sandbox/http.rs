@@ -202,30 +202,27 @@ async fn a_drain_that_takes_too_long_is_cut_off() {
 async fn containers_that_take_all_they_can_leave_room_for_others() {
     let (runtime, _dir) = small_runtime();
     let slots = u64::from(runtime.plan().slots);
-    let serve = async |body: &str| {
+    let serve = async |namespace: &str, body: &str| {
         let image = runtime.prepare(wat(&handler("1", body))).await;
         let output = Arc::new(Recorder::default());
         let mut spec = spec(&image.expect("an image"), Entry::Http, &output);
         // Use the default queue.
         spec.queue = None;
+        let runtime = runtime.for_tenant(&euston_shares::Tenant::namespace(namespace));
         runtime.start(spec).await.expect("a container")
     };
     let mut greedy = Vec::new();
     let mut requests = tokio::task::JoinSet::new();
-    for _ in 0..3 {
-        let container = serve("(loop (br 0))").await;
-        for _ in 0..slots {
-            let container = container.clone();
-            requests.spawn(async move { container.handle(get("/")).await.map(drop) });
-        }
-        greedy.push(container);
+    for _ in 0..slots {
+        let container = serve("greedy", "(loop (br 0))").await;
+        greedy.push(container.clone());
+        requests.spawn(async move { container.handle(get("/")).await.map(drop) });
     }
-    // Each holds twice the free slots, six sevenths of the pool in total.
     crate::common::until("they have what they may", || {
-        greedy.iter().map(|c| c.usage().requests).sum::<u64>() >= slots * 6 / 7 - 3
+        runtime.usage().sandboxes == slots * 7 / 8
     })
     .await;
-    let modest = serve("").await;
+    let modest = serve("quiet", "").await;
     for _ in 0..3 {
         let answer = modest.handle(get("/")).await.map(drop);
         assert!(

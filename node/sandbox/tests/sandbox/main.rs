@@ -21,6 +21,7 @@ mod loopback;
 mod memory_queue;
 mod needs_setup;
 mod old_guests;
+mod overload;
 mod proposals;
 mod reuse;
 mod sockets;

@@ -13,14 +13,14 @@ use crate::cpu::task;
 use crate::error::HandleError;
 use crate::http::body::{Body, full};
 use crate::http::buffer::{BODY_BYTES_MAX, Buffer, BufferError};
-use crate::http::gate::{Origin, RETRY_AFTER};
-use crate::http::serve::deadline;
+use crate::http::gate::{Fresh, Origin, RETRY_AFTER};
 use crate::limits::MemoryAccounts;
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, SET_COOKIE};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use wasmtime_wasi_http::DEFAULT_FORBIDDEN_HEADERS;
 
@@ -30,9 +30,13 @@ pub(crate) async fn handle(
     token: TaskTrackerToken,
     request: Request<Body>,
     origin: Origin,
+    deadline: Instant,
 ) -> Result<Response<Body>, HandleError> {
-    let deadline = deadline(shared);
-    let (permits, ticket) = shared.gate.fresh(shared, origin, deadline).await?;
+    let Fresh {
+        permits,
+        start,
+        ticket,
+    } = shared.gate.fresh(shared, origin, deadline).await?;
     shared.requests.fetch_add(1, Ordering::Relaxed);
     let (mut sender, result) = tokio::sync::oneshot::channel();
     let shared = Arc::clone(shared);
@@ -41,7 +45,8 @@ pub(crate) async fn handle(
         let guest = Metered::new(
             Box::pin(run(&shared, ticket, request)),
             Arc::clone(&shared.cpu),
-        );
+        )
+        .serving(start);
         let unattended = async {
             sender.closed().await;
             let _counted = shared.gate.unattended.token();

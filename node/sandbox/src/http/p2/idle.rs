@@ -100,7 +100,7 @@ async fn reap(shared: Arc<Shared>) {
         let all = tokio::select! {
             () = tokio::time::sleep(IDLE / 2) => false,
             () = shared.kill.cancelled() => true,
-            () = shared.host.reclaim.notified() => true,
+            () = shared.host.pool.reclaimed(&shared.cpu.tenant) => true,
             () = shared.admission.pressure.notified() => true,
         };
         let mut state = shared.idle_instances.0.lock();

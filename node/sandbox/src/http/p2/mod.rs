@@ -12,10 +12,10 @@ use crate::cpu::meter::Metered;
 use crate::cpu::task::{Attached, in_box, watchdog};
 use crate::error::HandleError;
 use crate::http::body::Body;
-use crate::http::gate::{Counted, Origin};
-use crate::http::serve::{broken_off, deadline, refused, with_authority};
+use crate::http::gate::{Entered, Origin};
+use crate::http::serve::{broken_off, refused, with_authority};
 use crate::image::Http;
-use crate::pool::SlotPermit;
+use crate::pool::{Counted, SlotPermit};
 use crate::state::{Guest, Limited};
 use http_body_util::BodyExt;
 use request_body::BodyGuard;
@@ -25,8 +25,8 @@ use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
+use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use usage::InstanceUsage;
@@ -56,9 +56,9 @@ pub(crate) async fn handle(
     token: TaskTrackerToken,
     request: http::Request<Body>,
     origin: Origin,
+    deadline: Instant,
 ) -> Result<http::Response<Body>, HandleError> {
     let request = with_authority(request)?;
-    let deadline = deadline(shared);
     let admitted = shared
         .unless_killed(pin!(admit(shared, origin, deadline)))
         .await;
@@ -128,16 +128,12 @@ async fn admit(
     shared: &Shared,
     origin: Origin,
     deadline: Instant,
-) -> Result<(OwnedSemaphorePermit, Option<StartPermit>, Placement), HandleError> {
+) -> Result<(Entered, Option<StartPermit>, Placement), HandleError> {
     let gate = &shared.gate;
-    let entered = gate.enter(deadline).await?;
-    if !shared.cpu.admit(deadline).await {
-        return Err(HandleError::Timeout(shared.request_timeout));
-    }
-    let start = shared.cpu.starts.acquire(deadline).await;
+    let (entered, start) = gate.enter(shared, origin, deadline).await?;
     let new = async {
-        let ticket = gate.memory(shared, origin, deadline).await?;
-        Ok(Placement::New(gate.room(shared, deadline).await?, ticket))
+        let (room, ticket) = gate.sandbox(shared, origin, deadline, &mut None).await?;
+        Ok(Placement::New(room, ticket))
     };
     let placement = match (shared.p2_requests > 1).then(|| shared.idle_instances.take()) {
         None => new.await?,
@@ -164,7 +160,7 @@ async fn run(
         return;
     };
     let may_reuse = shared.p2_requests > 1;
-    let _counted = (!may_reuse).then(|| Counted::new(&shared.host.answering, usize::MAX));
+    let _counted = (!may_reuse).then(|| Counted::new(&shared.host.answering));
     let mut instance = match placement {
         Placement::Reused(instance) => instance,
         Placement::New(room, ticket) => match Instance::new(shared, pre, room, ticket).await {
@@ -258,7 +254,7 @@ impl Instance {
             && guest.has_sent_all()
             && !guest.is_leaking_handles()
             && !guest.limits.is_under_pressure()
-            && !shared.host.pool.has_waiters()
+            && !shared.host.pool.is_needed(&shared.cpu.tenant)
     }
 }
 

@@ -71,6 +71,8 @@ impl ResponseBody {
     fn close(&mut self) {
         if std::mem::take(&mut self.is_open) {
             self.state.remove_body(&self.source);
+            // The rest depends only on the client.
+            drop(std::mem::take(&mut self.held.0));
         }
     }
 }

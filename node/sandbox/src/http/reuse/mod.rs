@@ -18,10 +18,11 @@ mod sandbox;
 pub(crate) mod warm;
 
 use crate::container::Shared;
+use crate::cpu::StartPermit;
 use crate::error::HandleError;
 use crate::http::body::Body;
 use crate::http::gate::Origin;
-use crate::http::serve::{deadline, with_url};
+use crate::http::serve::with_url;
 use crate::state::Guest;
 use open_requests::InFlightRequest;
 use sandbox::Resources;
@@ -44,6 +45,7 @@ const LOOKS: usize = 20;
 pub(crate) struct Job {
     request: http::Request<Body>,
     pending: InFlightRequest,
+    start: Option<StartPermit>,
 }
 
 /// Handles a request. `token` keeps the container from terminating meanwhile.
@@ -53,24 +55,24 @@ pub(crate) async fn handle(
     token: TaskTrackerToken,
     request: http::Request<Body>,
     origin: Origin,
+    deadline: Instant,
 ) -> Result<http::Response<Body>, HandleError> {
     let request = with_url(request)?;
-    let deadline = deadline(shared);
     let gate = &shared.gate;
-    let entered = shared.unless_killed(async {
-        let permit = gate.enter(deadline).await?;
-        match shared.cpu.admit(deadline).await {
-            true => Ok(permit),
-            false => Err(HandleError::Timeout(shared.request_timeout)),
-        }
-    });
-    let permit = entered.await.ok_or(HandleError::Stopped)??;
+    let entered = shared
+        .unless_killed(std::pin::pin!(gate.enter(shared, origin, deadline)))
+        .await;
+    let (permit, start) = entered.ok_or(HandleError::Stopped)??;
     shared.requests.fetch_add(1, Ordering::Relaxed);
     let (head, mut response) = oneshot::channel();
     let pending = InFlightRequest::new(head, deadline, (permit, token));
-    let mut job = Box::new(Job { request, pending });
-    let mut memory_deadline = None;
-    let (start, ticket) = loop {
+    let mut job = Box::new(Job {
+        request,
+        pending,
+        start,
+    });
+    let mut waits_since = None;
+    let (room, ticket) = loop {
         if let Some(slot) = shared.warm.pop() {
             job = match hand_over(shared, &slot, job) {
                 Err(job) => job,
@@ -94,17 +96,11 @@ pub(crate) async fn handle(
             };
             continue;
         }
-        // While it waits for a CPU or for memory, a running sandbox may get room.
+        // While it waits for memory or a slot, a running sandbox may get room.
         let admitted = shared.unless_killed(async {
-            let new = async {
-                let start = shared.cpu.starts.acquire(deadline).await;
-                let until = *memory_deadline
-                    .get_or_insert_with(|| deadline.min(Instant::now() + gate.memory_patience));
-                Ok::<_, HandleError>((start, gate.memory(shared, origin, until).await?))
-            };
             tokio::select! {
                 biased;
-                admitted = new => Some(admitted),
+                admitted = gate.sandbox(shared, origin, deadline, &mut waits_since) => Some(admitted),
                 () = shared.warm.offered.notified() => None,
             }
         });
@@ -112,13 +108,7 @@ pub(crate) async fn handle(
             break admitted?;
         }
     };
-    let room = shared.unless_killed(gate.room(shared, deadline)).await;
-    let resources = Resources {
-        room: room.ok_or(HandleError::Stopped)??,
-        ticket,
-        start,
-    };
-    sandbox::start(shared, pre, job, resources);
+    sandbox::start(shared, pre, job, Resources { room, ticket });
     response.await.unwrap_or(Err(HandleError::Stopped))
 }
 

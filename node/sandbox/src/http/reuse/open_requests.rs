@@ -2,15 +2,16 @@
 
 use crate::error::HandleError;
 use crate::http::body::Body;
+use crate::http::gate::Entered;
 use std::task::Context;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 /// Sends the response head, or the error, to the caller.
 pub(super) type Head = oneshot::Sender<Result<http::Response<Body>, HandleError>>;
 /// The container's resources that a request holds until its response body ends.
-pub(super) type Held = (OwnedSemaphorePermit, TaskTrackerToken);
+pub(super) type Held = (Entered, TaskTrackerToken);
 
 /// A request that a sandbox is handling.
 pub(crate) struct InFlightRequest {
@@ -150,9 +151,7 @@ impl OpenRequests {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
     use std::time::Duration;
-    use tokio::sync::Semaphore;
     use tokio_util::task::TaskTracker;
 
     type Caller = oneshot::Receiver<Result<http::Response<Body>, HandleError>>;
@@ -161,8 +160,7 @@ mod tests {
 
     fn begin(ledger: &mut OpenRequests, deadline: Instant) -> (u64, Caller) {
         let (head, answer) = oneshot::channel();
-        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned();
-        let held = (permit.expect("a permit"), TaskTracker::new().token());
+        let held = (Entered::default(), TaskTracker::new().token());
         (
             ledger.begin(InFlightRequest::new(head, deadline, held)),
             answer,

@@ -6,9 +6,9 @@ use super::open_requests::{self, InFlightRequest, OpenRequests, Verdict};
 use super::warm::{Slot, Warm};
 use crate::admission::Ticket;
 use crate::container::Shared;
-use crate::cpu::meter::Metered;
+use crate::cpu::meter::{Inbox, Metered};
+use crate::cpu::slice;
 use crate::cpu::task::{in_box, watchdog};
-use crate::cpu::{StartPermit, slice};
 use crate::error::HandleError;
 use crate::http::IDLE;
 use crate::http::body::{Body, BoxError};
@@ -44,6 +44,7 @@ type Head = Result<http::Response<HyperOutgoingBody>, HandleError>;
 pub(super) struct SharedState {
     slot: Arc<Slot>,
     ledger: Mutex<OpenRequests>,
+    starts: Inbox,
     /// Response bodies that are being read.
     bodies: Mutex<Vec<Arc<Mutex<Source>>>>,
     /// Responses of the poll in progress. They are sent at its end, by when most bodies are complete.
@@ -129,7 +130,6 @@ impl Drop for Closing<'_> {
 pub(super) struct Resources {
     pub(super) room: SlotPermit,
     pub(super) ticket: Option<Ticket>,
-    pub(super) start: Option<StartPermit>,
 }
 
 /// Starts a sandbox with the request `first`. Later requests may share it. If it panics, its pending requests get an error.
@@ -161,11 +161,17 @@ async fn live(
         warm: &shared.warm,
         state: &state,
     };
-    let Job { request, pending } = *first;
+    let Job {
+        request,
+        pending,
+        start,
+    } = *first;
     let first = (state.ledger.lock().begin(pending), request);
     let guest = in_box(|| run(&shared, &pre, &state, first, resources.ticket));
     // Dropped before `_closing`, so that callers learn of the termination only after it.
-    let mut guest = Metered::boxed(guest, Arc::clone(&shared.cpu)).serving(resources.start);
+    let mut guest = Metered::boxed(guest, Arc::clone(&shared.cpu))
+        .serving(start)
+        .with_inbox(state.starts.clone());
     // The guest comes first, because it clears wake-ups that may have been for the others.
     let ended = shared.unless_killed(async {
         tokio::select! {
@@ -204,7 +210,9 @@ async fn watch(shared: &Shared, state: &SharedState) -> HandleError {
                 Verdict::Idle => {
                     let wait =
                         expiry.get_or_insert_with(|| [expire(shared, state)].into_iter().collect());
-                    if shared.host.node_memory.is_filling() || wait.poll_next_unpin(cx).is_ready() {
+                    if shared.memory.crowds(&shared.host.node_memory)
+                        || wait.poll_next_unpin(cx).is_ready()
+                    {
                         expiry = None;
                         state.slot.close();
                     }
@@ -316,6 +324,8 @@ async fn drive(
             let inside = calls.len() + state.readers();
             let room = fresh
                 && inside < shared.reuse.at_once
+                // Handlers that compute after their I/O would queue for this sandbox's one thread.
+                && (calls.is_empty() || !shared.cpu.starts.defers_much() || shared.memory.is_filling() || shared.host.node_memory.is_filling())
                 && state.settled.load(Ordering::Relaxed)
                 && ready(accessor, handler, cx);
             let job = match state.slot.poll(&shared.warm, room) {
@@ -335,7 +345,12 @@ async fn drive(
             taken += 1;
             // The guest may compute now, and other requests must not wait behind it.
             state.settled.store(false, Ordering::Relaxed);
-            let Job { request, pending } = *job;
+            let Job {
+                request,
+                pending,
+                start,
+            } = *job;
+            state.starts.put(start, !calls.is_empty());
             let id = state.ledger.lock().begin(pending);
             calls.push(call(accessor, shared, service, id, request));
         }
@@ -371,7 +386,7 @@ async fn expire(shared: &Shared, state: &SharedState) {
     };
     tokio::select! {
         biased;
-        () = shared.host.reclaim.notified() => {}
+        () = shared.host.pool.reclaimed(&shared.cpu.tenant) => {}
         () = shared.admission.pressure.notified() => {}
         () = unused => {}
     }
