@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Instant;
 
 use kube::{Client, Resource};
 use parking_lot::RwLock;
@@ -62,6 +63,7 @@ struct Inner<K> {
     handlers: RwLock<Vec<Handler<K>>>,
     feeds: RwLock<Vec<std::sync::Weak<Feed>>>,
     phase: watch::Sender<Phase>,
+    interrupted_since: RwLock<Option<Instant>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -152,6 +154,7 @@ where
             handlers: RwLock::default(),
             feeds: RwLock::default(),
             phase: watch::Sender::new(Phase::Listing),
+            interrupted_since: RwLock::new(Some(Instant::now())),
         });
         let writer = Box::new(Writer {
             inner: inner.clone(),
@@ -296,6 +299,12 @@ where
         *self.inner.phase.borrow() == Phase::Synced
     }
 
+    /// Since when it has had no open watch; `None` while it has one.
+    #[must_use]
+    pub fn interrupted_since(&self) -> Option<Instant> {
+        *self.inner.interrupted_since.read()
+    }
+
     /// Calls `handler` for every object known now (as a creation) and then for every change, in
     /// order, on the informer's task. It must not block or wait; typically it adds keys to queues.
     pub fn on_change(&self, handler: impl Fn(&Delta<'_, K>) + Send + Sync + 'static) {
@@ -425,6 +434,11 @@ impl<K: Resource + Clone + Send + Sync> Cache for Writer<K> {
         let object = self.prepare(object)?;
         self.inner.delete(&object);
         Ok(object.meta().resource_version.clone())
+    }
+
+    fn set_watching(&mut self, is_watching: bool) {
+        let mut since = self.inner.interrupted_since.write();
+        *since = (!is_watching).then(|| since.unwrap_or_else(Instant::now));
     }
 
     fn close(&mut self) {

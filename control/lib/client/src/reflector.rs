@@ -46,6 +46,8 @@ pub(crate) trait Cache: Send {
     fn apply(&mut self, object: &str) -> serde_json::Result<Option<String>>;
     /// Removes an object, and returns its resourceVersion.
     fn delete(&mut self, object: &str) -> serde_json::Result<Option<String>>;
+    /// Called when a watch has begun, and when it has ended.
+    fn set_watching(&mut self, _is_watching: bool) {}
     /// Called once, last.
     fn close(&mut self);
 }
@@ -126,6 +128,7 @@ impl Reflector {
                 None => self.list().await,
                 Some(version) => self.watch(&version).await,
             };
+            self.cache.set_watching(false);
             let Err(error) = result else { continue };
             // 410 Gone: the server is up, but no longer has the history since this version, as after a restart.
             if matches!(&error, Error::Request(kube::Error::Api(status)) if status.code == 410)
@@ -186,6 +189,7 @@ impl Reflector {
         let response = self.collection.client.request_stream(request);
         let mut events = pin!(timeout(RESPONSE_TIMEOUT, response).await??);
 
+        self.cache.set_watching(true);
         let started = Instant::now();
         let mut line = Vec::new();
         loop {

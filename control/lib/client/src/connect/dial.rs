@@ -3,8 +3,6 @@
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -16,13 +14,14 @@ use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use tokio_util::sync::WaitForCancellationFutureOwned;
 use tower::Service;
 
 use super::SERVER_NAME;
 use super::address::ServerAddress;
 use super::servers::Servers;
 use super::silence::Silence;
+use super::via::Via;
 
 /// How long one server may take for TCP and TLS: first little, so that a dead one is passed over
 /// quickly, and in a second round more, so that a slow machine gets through at all.
@@ -76,16 +75,6 @@ async fn dial_one(servers: &Servers, server: &ServerAddress) -> Result<ServerStr
     Ok(ServerStream::new(tls, servers.clone(), server.clone()))
 }
 
-/// A response extension that identifies its connection.
-#[derive(Clone)]
-pub(super) struct Via {
-    pub(super) server: ServerAddress,
-    /// Aborts the connection and its in-flight requests.
-    pub(super) cut: CancellationToken,
-    /// Whether the connection is going to be aborted.
-    pub(super) doomed: Arc<AtomicBool>,
-}
-
 /// A connection to a server, which can be cut from outside.
 pub(super) struct ServerStream {
     io: TokioIo<TlsStream<TcpStream>>,
@@ -98,18 +87,14 @@ pub(super) struct ServerStream {
 
 impl ServerStream {
     fn new(tls: TlsStream<TcpStream>, servers: Servers, server: ServerAddress) -> Self {
-        let cut = CancellationToken::new();
+        let via = servers.via(server);
         let is_h2 = tls.get_ref().1.alpn_protocol() == Some(b"h2");
         Self {
             silence: is_h2.then(Silence::new),
             servers,
             io: TokioIo::new(tls),
-            cut: Box::pin(cut.clone().cancelled_owned()),
-            via: Via {
-                server,
-                cut,
-                doomed: Arc::default(),
-            },
+            cut: Box::pin(via.cut.clone().cancelled_owned()),
+            via,
         }
     }
 }

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use tokio_rustls::rustls::ClientConfig;
 
 use super::address::ServerAddress;
+use super::via::Via;
 
 /// A client's list of servers, and its identity. Clones share them.
 #[derive(Clone)]
@@ -17,6 +18,8 @@ pub struct Servers {
 struct Inner {
     ca_pem: String,
     choice: Mutex<Choice>,
+    /// The addresses with open connections.
+    open: Mutex<Vec<Via>>,
     tls: Mutex<Arc<ClientConfig>>,
 }
 
@@ -36,6 +39,7 @@ impl Servers {
             inner: Arc::new(Inner {
                 ca_pem: ca_pem.to_owned(),
                 choice: Mutex::new(Choice::new(list, rand::random())),
+                open: Mutex::default(),
                 tls: Mutex::new(config(ca_pem, identity)?),
             }),
         })
@@ -82,6 +86,18 @@ impl Servers {
 
     pub(super) fn connected(&self, server: &ServerAddress) {
         self.inner.choice.lock().connected(server);
+    }
+
+    /// The group that a new connection to `server` joins.
+    pub(super) fn via(&self, server: ServerAddress) -> Via {
+        let mut open = self.inner.open.lock();
+        open.retain(Via::is_in_use);
+        if let Some(via) = open.iter().find(|via| via.server == server) {
+            return via.clone();
+        }
+        let via = Via::new(server);
+        open.push(via.clone());
+        via
     }
 
     /// Prefers the server after `server`. False where there is no other.

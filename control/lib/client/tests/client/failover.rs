@@ -10,6 +10,7 @@ use axum::body::{Body, Bytes};
 use axum::routing::get;
 use euston_client::{ServerAddress, Servers, connect};
 use euston_tls::{Authority, ClientAuth, Identity, PeerIdentity, ServeLimits};
+use futures::future::join_all;
 use futures::{AsyncRead, AsyncReadExt, StreamExt, stream};
 use http::{Request, StatusCode};
 use kube::Client;
@@ -103,11 +104,22 @@ async fn ask(client: &Client, path: &str) -> Result<String, kube::Error> {
 
 /// A stream whose first bytes have come.
 async fn stream_of(client: &Client) -> impl AsyncRead + Unpin + use<> {
-    let request = Request::get("/stream").body(Vec::new()).unwrap();
+    let request = Request::get("/stream?watch=true").body(Vec::new()).unwrap();
     let mut stream = Box::pin(client.request_stream(request).await.unwrap());
     let mut go = [0; 2];
     stream.read_exact(&mut go).await.unwrap();
     stream
+}
+
+#[tokio::test]
+async fn more_watches_than_a_connection_has_streams_block_no_call() {
+    let (authority, _dir) = authority();
+    let server = serve(&authority, 1).await;
+    let (client, _) = dial(&[server.address], &authority, None);
+    assert_eq!(ask(&client, "/well").await.unwrap(), "1");
+    let watches = join_all((0..2_100).map(|_| stream_of(&client)));
+    let _open = tokio::time::timeout(PATIENCE, watches).await.unwrap();
+    assert_eq!(ask(&client, "/well").await.unwrap(), "1");
 }
 
 #[tokio::test]
@@ -171,6 +183,8 @@ async fn a_server_without_its_group_loses_its_requests_and_then_its_streams() {
     let servers = [serve(&authority, 1).await, serve(&authority, 2).await];
     let addresses = servers.each_ref().map(|s| s.address);
     let (client, list) = dial(&addresses, &authority, None);
+    // The last one is not on the connection of the calls.
+    let _others = join_all((0..20).map(|_| stream_of(&client))).await;
     let mut stream = stream_of(&client).await;
     let preferred = list.preferred().unwrap();
     let used = servers.iter().find(|s| preferred == s.address.into());
