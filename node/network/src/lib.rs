@@ -78,6 +78,11 @@ pub use compat::*;
 pub use dns::Dns;
 pub use error::SendError;
 pub use extensions::{Held, sent_by, source_address};
+#[doc(hidden)]
+pub use gateway::CertificateSlot;
+#[cfg(feature = "fuzzing")]
+#[doc(hidden)]
+pub use gateway::fuzz::gateway_paths;
 pub use gateway::{
     Backend as IngressBackend, BadCertificate, Certificates, FORCE_TLS, Gateway, GatewayConfig,
     IngressDef, ListenPort, Route, Routes,

@@ -6,6 +6,7 @@ mod bound;
 mod cel_authorizer;
 mod defaults;
 mod escalation;
+mod gateway;
 mod knative;
 mod limit_ranger;
 mod matching;
@@ -177,6 +178,9 @@ pub fn plugins(
         }),
         Box::new(volume_resize::VolumeResize {
             classes: Lookup::new(cache("storage.k8s.io", "storageclasses")?),
+        }),
+        Box::new(gateway::GatewayRules {
+            classes: Lookup::new(cache("networking.k8s.io", "ingressclasses")?),
         }),
         Box::new(defaults::DefaultIngressClass {
             classes: Lookup::new(cache("networking.k8s.io", "ingressclasses")?),

@@ -1,13 +1,15 @@
 //! Writes the addresses of Ingresses and LoadBalancer Services. Every node is a gateway, so these
-//! are node addresses.
+//! are node addresses. Also reports conflicts between Ingresses.
 
+mod conflicts;
+mod events;
 mod plan;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::ingress::{class_of, is_ours};
-use euston_client::{Api, Informer, Next, ObjectKey, Selection, WorkQueue, errors};
+use euston_client::{Api, EventRecorder, Informer, Next, ObjectKey, Selection, WorkQueue, errors};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use kube::api::{Patch, PatchParams};
@@ -89,6 +91,8 @@ pub(crate) async fn run(shared: Arc<Shared>, with_services: bool) {
             }
         }
     });
+    let recorder = EventRecorder::new(shared.client.clone(), "ingress-controller", None);
+    let conflicts = events::report(recorder, ingresses.clone(), classes.clone());
     let controller = Ingresses {
         shared: shared.clone(),
         ingresses,
@@ -99,6 +103,7 @@ pub(crate) async fn run(shared: Arc<Shared>, with_services: bool) {
         enabled: with_services,
     };
     tokio::join!(
+        conflicts,
         run_controller("ingress-status", of_ingresses, WORKERS, &shared, controller),
         run_controller(
             "load-balancer-status",

@@ -3,6 +3,8 @@
 
 pub mod canary;
 mod compat;
+#[doc(hidden)]
+pub mod config_changes;
 pub mod cron;
 pub mod duration;
 pub mod exposure;
@@ -10,6 +12,8 @@ pub mod field;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzz;
+#[doc(hidden)]
+pub mod gateway;
 pub mod hosts;
 pub mod ingress;
 pub mod int_or_percent;

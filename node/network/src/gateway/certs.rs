@@ -1,13 +1,14 @@
 //! Certificates from Secrets, chosen by the name that a client asks for (SNI).
 
-use arc_swap::ArcSwap;
-use parking_lot::Mutex;
+use arc_swap::ArcSwapOption;
+use euston_api::gateway::{Precedence, Reservations, wildcard_of};
+use parking_lot::RwLock;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// Why a Secret cannot be served.
@@ -24,25 +25,104 @@ pub enum BadCertificate {
     Mismatch(String),
 }
 
-/// The namespace and name of the Ingress that provides a certificate.
-type Owner = (String, String);
-/// Hosts and their certificate.
-type NamedCertificate = (Vec<String>, Arc<CertifiedKey>);
+/// The certificate of one Secret, which all its hosts share.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+pub struct CertificateSlot(Arc<ArcSwapOption<CertifiedKey>>);
 
-/// The certificates of all hosts.
+impl CertificateSlot {
+    /// Replaces the chain and the key, in PEM.
+    ///
+    /// # Errors
+    /// They cannot be used. The slot is then empty.
+    pub fn set(&self, pem: Option<(&[u8], &[u8])>) -> Result<(), BadCertificate> {
+        let read = pem.map(|(chain, key)| read(chain, key)).transpose();
+        self.0.store(read.clone().unwrap_or_default());
+        read.map(drop)
+    }
+}
+
+/// The Ingresses that name a host, the oldest first.
+#[derive(Default)]
+struct Claims {
+    /// Those that can own it.
+    owners: BTreeSet<Arc<Precedence>>,
+    /// By namespace first.
+    slots: BTreeMap<(Arc<str>, Arc<Precedence>), Vec<CertificateSlot>>,
+    /// Those with a slot.
+    providers: BTreeSet<Arc<Precedence>>,
+}
+
+impl Claims {
+    /// The first usable certificate from the namespace of `ingress`.
+    fn certificate(&self, ingress: &Precedence) -> Option<Arc<CertifiedKey>> {
+        let from = self
+            .slots
+            .range((ingress.namespace.clone(), Arc::default())..);
+        let own = from.take_while(|((namespace, _), _)| *namespace == ingress.namespace);
+        own.flat_map(|(_, slots)| slots)
+            .find_map(|slot| slot.0.load_full())
+    }
+}
+
+#[derive(Default)]
+struct Table {
+    /// By lower-case host; `*.example.org` matches one label.
+    hosts: HashMap<String, Claims>,
+    /// By namespace and name.
+    ingresses: HashMap<(Arc<str>, Arc<str>), Named>,
+    reservations: Arc<Reservations>,
+}
+
+/// An Ingress and its hosts.
+type Named = (Arc<Precedence>, Vec<String>);
+
+impl Table {
+    fn remove(&mut self, key: &(Arc<str>, Arc<str>)) {
+        let Some((old, hosts)) = self.ingresses.remove(key) else {
+            return;
+        };
+        for host in hosts {
+            let Some(claims) = self.hosts.get_mut(&host) else {
+                continue;
+            };
+            claims.owners.remove(&old);
+            claims.providers.remove(&old);
+            claims.slots.remove(&(old.namespace.clone(), old.clone()));
+            if claims.owners.is_empty() && claims.providers.is_empty() {
+                self.hosts.remove(&host);
+            }
+        }
+    }
+
+    fn find(&self, name: &str) -> Option<Arc<CertifiedKey>> {
+        let exact = self.hosts.get(name);
+        let wildcard = wildcard_of(name).and_then(|name| self.hosts.get(&name));
+        let allowed = |one: &&Arc<Precedence>| self.reservations.allows(name, &one.namespace);
+        let mut owners = [exact, wildcard].map(|claims| claims?.owners.iter().find(allowed));
+        // An older wildcard rule has served the host before.
+        owners.sort();
+        let of_owner = owners.into_iter().flatten().find_map(|owner| {
+            [exact, wildcard]
+                .into_iter()
+                .find_map(|claims| claims?.certificate(owner))
+        });
+        of_owner.or_else(|| wildcard?.certificate(wildcard?.providers.iter().find(allowed)?))
+    }
+}
+
+/// The certificates of all hosts. A host gets the certificate of the namespace that owns it, or else a wildcard certificate.
 pub struct Certificates {
-    /// By lower-case host; `*.example.org` matches one label. If several Ingresses name a host, the
-    /// first by namespace and name wins.
-    hosts: ArcSwap<HashMap<String, Arc<CertifiedKey>>>,
-    owners: Mutex<BTreeMap<Owner, Vec<NamedCertificate>>>,
+    table: RwLock<Table>,
     /// For hosts without a certificate, and for clients without SNI.
     fallback: Arc<CertifiedKey>,
 }
 
 impl std::fmt::Debug for Certificates {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let hosts = self.hosts.load();
-        f.debug_set().entries(hosts.keys()).finish()
+        f.debug_set()
+            .entries(self.table.read().hosts.keys())
+            .finish()
     }
 }
 
@@ -72,8 +152,7 @@ impl Certificates {
     /// The fallback cannot be used.
     pub fn new(chain: &str, key: &str) -> Result<Self, BadCertificate> {
         Ok(Self {
-            hosts: ArcSwap::default(),
-            owners: Mutex::default(),
+            table: RwLock::default(),
             fallback: read(chain.as_bytes(), key.as_bytes())?,
         })
     }
@@ -86,46 +165,70 @@ impl Certificates {
         (namespace, name): (&str, &str),
         pairs: Vec<(Vec<String>, &[u8], &[u8])>,
     ) -> Vec<BadCertificate> {
-        let mut bad = Vec::new();
-        let mut good = Vec::new();
-        for (hosts, chain, key) in pairs {
-            match read(chain, key) {
-                Ok(certified) => good.push((hosts, certified)),
+        let (mut bad, mut good) = (Vec::new(), Vec::new());
+        for (hosts, chain, key) in &pairs {
+            let slot = CertificateSlot::default();
+            match slot.set(Some((chain, key))) {
+                Ok(()) => good.extend(hosts.iter().map(|host| (host.as_str(), slot.clone()))),
                 Err(error) => bad.push(error),
             }
         }
-        let mut owners = self.owners.lock();
-        let owner = (namespace.to_owned(), name.to_owned());
-        if good.is_empty() {
-            if owners.remove(&owner).is_none() {
-                return bad;
-            }
-        } else {
-            owners.insert(owner, good);
-        }
-        let mut all = HashMap::new();
-        for (hosts, certified) in owners.values().flatten() {
-            for host in hosts {
-                let host = host.to_ascii_lowercase();
-                all.entry(host).or_insert_with(|| certified.clone());
-            }
-        }
-        self.hosts.store(Arc::new(all));
+        let ingress = Precedence {
+            created: 0,
+            namespace: namespace.into(),
+            name: name.into(),
+        };
+        let exact = good
+            .iter()
+            .map(|(host, _)| *host)
+            .filter(|host| !host.starts_with('*'));
+        self.claim(ingress, exact.collect(), good);
         bad
+    }
+
+    /// Replaces the hosts that an Ingress can own, and the certificates that it provides.
+    #[doc(hidden)]
+    pub fn claim(
+        &self,
+        ingress: Precedence,
+        hosts: BTreeSet<&str>,
+        slots: Vec<(&str, CertificateSlot)>,
+    ) {
+        let key = (ingress.namespace.clone(), ingress.name.clone());
+        let (ingress, mut named) = (Arc::new(ingress), Vec::new());
+        let mut table = self.table.write();
+        table.remove(&key);
+        let owned = hosts.into_iter().map(|host| (host, None));
+        for (host, slot) in owned.chain(slots.into_iter().map(|(host, slot)| (host, Some(slot)))) {
+            named.push(host.to_ascii_lowercase());
+            let claims = table.hosts.entry(host.to_ascii_lowercase()).or_default();
+            if let Some(slot) = slot {
+                claims.providers.insert(ingress.clone());
+                claims
+                    .slots
+                    .entry((key.0.clone(), ingress.clone()))
+                    .or_default()
+                    .push(slot);
+            } else {
+                claims.owners.insert(ingress.clone());
+            }
+        }
+        if !named.is_empty() {
+            table.ingresses.insert(key, (ingress, named));
+        }
+    }
+
+    /// Replaces the reserved hosts.
+    #[doc(hidden)]
+    pub fn reserve(&self, reservations: Arc<Reservations>) {
+        self.table.write().reservations = reservations;
     }
 
     /// The certificate for a name.
     pub(super) fn find(&self, name: Option<&str>) -> Arc<CertifiedKey> {
-        let hosts = self.hosts.load();
-        let found = name.and_then(|name| {
-            let name = name.to_ascii_lowercase();
-            let wildcard = || {
-                let (_, rest) = name.split_once('.')?;
-                hosts.get(&format!("*.{rest}"))
-            };
-            hosts.get(&name).or_else(wildcard)
-        });
-        found.unwrap_or(&self.fallback).clone()
+        let name = name.map(|name| name.trim_end_matches('.').to_ascii_lowercase());
+        let found = name.and_then(|name| self.table.read().find(&name));
+        found.unwrap_or_else(|| self.fallback.clone())
     }
 }
 

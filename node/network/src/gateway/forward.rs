@@ -1,6 +1,7 @@
 //! Forwards requests from clients to pods: validation, headers and protocol upgrades.
 
-use super::routes::{Backend, Route, Routes};
+use super::ingress::{Backend, Route};
+use super::routes::Routes;
 use crate::body::{Body, empty, full, plain, shed};
 use crate::extensions::Admitted;
 use crate::identify;
@@ -122,6 +123,12 @@ impl Connection {
         {
             return response;
         }
+        if let Some(path) = self.routes.resolved_path(authority.host(), head.uri.path()) {
+            match with_path(&head.uri, path) {
+                Some(uri) => head.uri = uri,
+                None => return plain(StatusCode::BAD_REQUEST, "the path is invalid"),
+            }
+        }
         if let Err(why) = self.prepare(&mut head, &authority) {
             return closing(plain(StatusCode::BAD_REQUEST, why));
         }
@@ -180,12 +187,14 @@ impl Connection {
             // A LoadBalancer Service may have the gateway's port, either the actual or the standard
             // one.
             None => {
+                let host = request.uri().host().unwrap_or_default();
                 let usual = if self.tls { 443 } else { 80 };
                 let table = self.net.table();
                 let at = |port| SocketAddr::new(self.local.ip().to_canonical(), port);
                 let mut ports = [self.local.port(), usual].into_iter().map(at);
-                let Some((at, service)) =
-                    ports.find_map(|at| Some((at, table.at(at, Use::Connections)?.0)))
+                let Some((at, service)) = ports
+                    .find_map(|at| Some((at, table.at(at, Use::Connections)?.0)))
+                    .filter(|(_, service)| self.routes.allows(host, &service.def.namespace))
                 else {
                     let why = "no Ingress has this host and path";
                     return Err(plain(StatusCode::NOT_FOUND, why));
@@ -294,6 +303,16 @@ impl Connection {
         });
         response.map(|_| empty())
     }
+}
+
+fn with_path(uri: &Uri, mut path: Vec<u8>) -> Option<Uri> {
+    if let Some(query) = uri.query() {
+        path.push(b'?');
+        path.extend(query.bytes());
+    }
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = Some(path.try_into().ok()?);
+    Uri::from_parts(parts).ok()
 }
 
 /// The protocol that a request asks to change to.

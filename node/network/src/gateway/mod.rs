@@ -1,7 +1,8 @@
 //! The gateway: routes HTTP from outside to Services according to Ingresses. Every node runs one,
 //! and all are equivalent.
 //!
-//! - [`routes`] matches a request to an Ingress path, without I/O.
+//! - [`ingress`] translates an Ingress, [`host`] merges the rules of a host, and [`routes`] matches a request, without I/O.
+//! - [`path`] normalises paths, and [`restriction`] recognises every spelling of a restricted one.
 //! - [`certs`] selects certificates by SNI.
 //! - [`forward`] converts requests and responses between clients and pods.
 //! - [`listen`] owns the ports and connections.
@@ -11,11 +12,18 @@
 
 mod certs;
 mod forward;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzz;
+mod host;
+mod ingress;
 mod listen;
+mod path;
+mod restriction;
 mod routes;
 #[cfg(test)]
 mod tests;
 
-pub use certs::{BadCertificate, Certificates};
+pub use certs::{BadCertificate, CertificateSlot, Certificates};
+pub use ingress::{Backend, FORCE_TLS, IngressDef, Route};
 pub use listen::{Gateway, GatewayConfig, ListenPort};
-pub use routes::{Backend, FORCE_TLS, IngressDef, Route, Routes};
+pub use routes::Routes;

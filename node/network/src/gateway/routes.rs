@@ -4,198 +4,21 @@
 //! Hosts are tried from the most specific: the exact name, a wildcard, then rules without a host.
 //! Within a host, an exact path wins, then the longest prefix. If two Ingresses claim the same
 //! path, the older one wins. Unmatched requests go to a default backend. `ImplementationSpecific`
-//! paths are treated as prefixes.
+//! paths are treated as prefixes. Paths are compared in [normal form](path::normalize).
 
-use crate::table::PortRef;
+use super::host::Host;
+use super::ingress::{Backend, IngressDef, Route, Rule};
+use super::path;
+use super::restriction::Folded;
 use ahash::{AHashMap, RandomState};
 use arc_swap::ArcSwap;
-use euston_api::exposure::ingress_restriction;
-use euston_api::ingress::{ACME_CHALLENGE_GROUP, ACME_CHALLENGE_KIND};
-use k8s_openapi::api::networking::v1::{Ingress, IngressBackend};
+use euston_api::gateway::{Precedence, Reservations, wildcard_of};
+use k8s_openapi::api::networking::v1::Ingress;
 use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-
-/// Annotation on an Ingress: `true` redirects plain HTTP requests to `https://`.
-pub const FORCE_TLS: &str = "euston.dev/force-tls";
-/// `false` has the same effect.
-const ALLOW_HTTP: &str = "kubernetes.io/ingress.allow-http";
-
-/// Where requests go.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Backend {
-    /// To a Service of the Ingress's namespace.
-    Service(Arc<str>, PortRef),
-    /// To the gateway itself, which responds to an ACME challenge with this key authorization.
-    AcmeChallenge(Arc<str>),
-    /// Nowhere: the annotation with this key restricts access, and the gateway cannot enforce it.
-    Restricted(Arc<str>),
-    /// To a resource backend, which the gateway does not support.
-    Unknown,
-}
-
-impl Backend {
-    fn read(backend: &IngressBackend) -> Self {
-        let Some(service) = &backend.service else {
-            return match &backend.resource {
-                Some(resource)
-                    if resource.kind == ACME_CHALLENGE_KIND
-                        && resource.api_group.as_deref() == Some(ACME_CHALLENGE_GROUP) =>
-                {
-                    Self::AcmeChallenge(resource.name.as_str().into())
-                }
-                _ => Self::Unknown,
-            };
-        };
-        let port = service.port.clone().unwrap_or_default();
-        let number = port.number.and_then(|number| u16::try_from(number).ok());
-        let port = match (number, port.name) {
-            (Some(number), _) if number > 0 => PortRef::Number(number),
-            (_, name) => PortRef::Name(name.unwrap_or_default().into()),
-        };
-        Self::Service(service.name.as_str().into(), port)
-    }
-}
-
-/// What a request was matched with.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Route {
-    /// The Ingress's namespace, which is its Services' too.
-    pub namespace: Arc<str>,
-    /// Its name, for messages.
-    pub ingress: Arc<str>,
-    /// The destination.
-    pub backend: Backend,
-    /// Only over TLS.
-    pub force_tls: bool,
-}
-
-/// The order of precedence: creation time in seconds, namespace, name.
-type Age = (i64, Arc<str>, Arc<str>);
-
-/// Host (empty for any), path, whether the match is exact, and backend.
-type PathRule = (Box<str>, Box<[u8]>, bool, Backend);
-
-/// The part of an Ingress that routing depends on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IngressDef {
-    age: Age,
-    paths: Vec<PathRule>,
-    /// Hosts of its rules, those without paths too.
-    hosts: Vec<Box<str>>,
-    default: Option<Backend>,
-    force_tls: bool,
-}
-
-impl IngressDef {
-    /// Reads an Ingress; `None` for one without a name, which no API server stores.
-    pub fn from_api(ingress: &Ingress) -> Option<Self> {
-        let meta = &ingress.metadata;
-        let created = meta.creation_timestamp.as_ref();
-        let created = created.map_or(0, |time| time.0.as_second());
-        let spec = ingress.spec.as_ref()?;
-        let restricted = ingress_restriction(ingress).map(|key| Backend::Restricted(key.into()));
-        let read = |backend| restricted.clone().unwrap_or_else(|| Backend::read(backend));
-        let mut paths = Vec::new();
-        let mut hosts = Vec::new();
-        for rule in spec.rules.iter().flatten() {
-            let host: Box<str> = rule.host.as_deref().unwrap_or_default().into();
-            for one in rule.http.iter().flat_map(|http| &http.paths) {
-                let exact = one.path_type == "Exact";
-                let path = one.path.as_deref().unwrap_or("/").as_bytes();
-                // Prefixes match whole path elements, so a trailing slash is ignored.
-                let path = if exact {
-                    path
-                } else {
-                    path.strip_suffix(b"/").unwrap_or(path)
-                };
-                paths.push((host.clone(), path.into(), exact, read(&one.backend)));
-            }
-            if !hosts.contains(&host) {
-                hosts.push(host);
-            }
-        }
-        let annotations = meta.annotations.as_ref();
-        let has = |key: &str, value: &str| {
-            annotations.is_some_and(|all| all.get(key).is_some_and(|text| text == value))
-        };
-        Some(Self {
-            age: (
-                created,
-                meta.namespace.as_deref()?.into(),
-                meta.name.as_deref()?.into(),
-            ),
-            paths,
-            hosts,
-            default: spec.default_backend.as_ref().map(read),
-            force_tls: has(FORCE_TLS, "true") || has(ALLOW_HTTP, "false"),
-        })
-    }
-
-    fn route(&self, backend: &Backend) -> Route {
-        Route {
-            namespace: self.age.1.clone(),
-            ingress: self.age.2.clone(),
-            backend: backend.clone(),
-            force_tls: self.force_tls,
-        }
-    }
-}
-
-/// The paths of one host.
-#[derive(Debug, Default)]
-struct Host {
-    exact: AHashMap<Box<[u8]>, Route>,
-    /// Without a slash at the end; the root is empty.
-    prefix: AHashMap<Box<[u8]>, Route>,
-    /// The length of the longest prefix. Lookups skip the longer prefixes of a path.
-    longest: usize,
-    default: Option<Route>,
-}
-
-impl Host {
-    /// Merges the rules for a host from Ingresses, which come oldest first.
-    fn of<'a>(name: &str, ingresses: impl Iterator<Item = &'a Arc<IngressDef>>) -> Self {
-        let mut host = Self::default();
-        for ingress in ingresses {
-            let own = ingress.paths.iter().filter(|(of, ..)| **of == *name);
-            for (_, path, exact, backend) in own {
-                let paths = if *exact {
-                    &mut host.exact
-                } else {
-                    &mut host.prefix
-                };
-                let route = || ingress.route(backend);
-                paths.entry(path.clone()).or_insert_with(route);
-            }
-            if let (None, Some(default)) = (&host.default, &ingress.default) {
-                host.default = Some(ingress.route(default));
-            }
-        }
-        host.longest = host.prefix.keys().map(|path| path.len()).max().unwrap_or(0);
-        host
-    }
-
-    fn find(&self, path: &[u8]) -> Option<&Route> {
-        if let Some(route) = self.exact.get(path) {
-            return Some(route);
-        }
-        let mut rest = path.strip_suffix(b"/").unwrap_or(path);
-        if rest.len() > self.longest {
-            // Start at the last slash within the longest prefix; without one, nothing matches.
-            let end = rest[..=self.longest].iter().rposition(|b| *b == b'/')?;
-            rest = &rest[..end];
-        }
-        loop {
-            if let Some(route) = self.prefix.get(rest) {
-                return Some(route);
-            }
-            rest = &rest[..rest.iter().rposition(|b| *b == b'/')?];
-        }
-    }
-}
 
 type Map<K, V> = imbl::GenericHashMap<K, V, RandomState, imbl::shared_ptr::DefaultSharedPtr>;
 
@@ -203,16 +26,17 @@ type Map<K, V> = imbl::GenericHashMap<K, V, RandomState, imbl::shared_ptr::Defau
 struct Index {
     hosts: Map<Box<str>, Arc<Host>>,
     /// For what nothing else matches.
-    default: Option<Arc<Route>>,
+    default: Option<Route>,
+    reservations: Arc<Reservations>,
 }
 
 #[derive(Default)]
 struct Writer {
     ingresses: AHashMap<(Arc<str>, Arc<str>), Arc<IngressDef>>,
     /// By host, the oldest first.
-    hosts: AHashMap<Box<str>, BTreeMap<Age, Arc<IngressDef>>>,
-    /// Those with a default backend; those that have nothing else come first.
-    defaults: BTreeMap<(bool, Age), Arc<IngressDef>>,
+    hosts: AHashMap<Box<str>, BTreeMap<Precedence, Arc<IngressDef>>>,
+    /// The default backends of Ingresses without rules.
+    defaults: BTreeMap<Precedence, Route>,
 }
 
 /// All Ingresses that the gateway serves. A change rebuilds only the hosts that it affects.
@@ -237,7 +61,10 @@ impl Routes {
     /// Adds or updates an Ingress.
     pub fn apply(&self, ingress: &Ingress) {
         if let Some(def) = IngressDef::from_api(ingress) {
-            let key = (def.age.1.clone(), def.age.2.clone());
+            let key = (
+                def.precedence.namespace.clone(),
+                def.precedence.name.clone(),
+            );
             self.replace(key, Some(def));
         }
     }
@@ -258,69 +85,173 @@ impl Routes {
         if old == new {
             return;
         }
-        let mut changed: Vec<Box<str>> = Vec::new();
         if let Some(old) = &old {
-            writer
-                .defaults
-                .remove(&(!old.hosts.is_empty(), old.age.clone()));
-            for host in &old.hosts {
+            writer.defaults.remove(&old.precedence);
+            for host in old.rules.keys() {
                 if let Some(of_host) = writer.hosts.get_mut(host) {
-                    of_host.remove(&old.age);
+                    of_host.remove(&old.precedence);
+                    if of_host.is_empty() {
+                        writer.hosts.remove(host);
+                    }
                 }
-                changed.push(host.clone());
             }
         }
         if let Some(new) = &new {
-            if new.default.is_some() {
-                let rank = (!new.hosts.is_empty(), new.age.clone());
-                writer.defaults.insert(rank, new.clone());
+            if let Some(default) = new.default.clone().filter(|_| new.rules.is_empty()) {
+                writer.defaults.insert(new.precedence.clone(), default);
             }
-            for host in &new.hosts {
+            for host in new.rules.keys() {
                 let of_host = writer.hosts.entry(host.clone()).or_default();
-                of_host.insert(new.age.clone(), new.clone());
-                changed.push(host.clone());
+                of_host.insert(new.precedence.clone(), new.clone());
             }
         }
         let mut index = Index::clone(&self.index.load());
-        for host in changed {
-            match writer.hosts.get(&host).filter(|all| !all.is_empty()) {
-                Some(all) => {
-                    let compiled = Arc::new(Host::of(&host, all.values()));
-                    index.hosts.insert(host, compiled);
-                }
-                None => {
-                    writer.hosts.remove(&host);
-                    index.hosts.remove(&host);
-                }
-            }
+        for host in old.iter().chain(&new).flat_map(|def| def.rules.keys()) {
+            index.compile(host, writer);
         }
-        let default = writer.defaults.values().next();
-        index.default = default.and_then(|ingress| {
-            let route = ingress.route(ingress.default.as_ref()?);
-            Some(Arc::new(route))
-        });
+        index.default = writer.defaults.values().next().cloned();
         self.index.store(Arc::new(index));
+    }
+
+    /// Replaces the reserved hosts.
+    #[doc(hidden)]
+    pub fn reserve(&self, reservations: Arc<Reservations>) {
+        let writer = self.writer.lock();
+        let mut index = Index::clone(&self.index.load());
+        index.reservations = reservations;
+        writer
+            .hosts
+            .keys()
+            .for_each(|host| index.compile(host, &writer));
+        self.index.store(Arc::new(index));
+    }
+
+    /// Whether the namespace may get requests for the host.
+    pub(super) fn allows(&self, host: &str, namespace: &str) -> bool {
+        self.index
+            .load()
+            .reservations
+            .allows(&canonical(host), namespace)
     }
 
     /// The route of a request; `host` without a port, in any case, `path` as it was sent, without the query.
     pub fn find(&self, host: &str, path: &str) -> Option<Route> {
-        let index = self.index.load();
-        let host = host.trim_end_matches('.');
-        // Most hosts are already in lower case, and need no copy.
-        let host = match host.bytes().any(|byte| byte.is_ascii_uppercase()) {
-            true => Cow::Owned(host.to_ascii_lowercase()),
-            false => Cow::Borrowed(host),
-        };
-        let own = index.hosts.get(&*host);
-        if let Some(route) = own.and_then(|own| own.find(path.as_bytes())) {
-            return Some(route.clone());
+        let (index, host) = (self.index.load(), canonical(host));
+        let matched = index.rule(&host, &path::normalize(path.as_bytes()));
+        let route = matched
+            .map(|(_, rule)| &rule.route)
+            .or_else(|| index.default_for(&host));
+        // The gateway responds to a challenge itself.
+        if route.is_some_and(|route| matches!(route.backend, Backend::AcmeChallenge(_))) {
+            return route.cloned();
         }
-        let wildcard = host.split_once('.').map(|(_, rest)| format!("*.{rest}"));
-        let wildcard = wildcard.and_then(|name| index.hosts.get(&*name));
-        let others = [wildcard, index.hosts.get("")];
-        let hosts = || own.into_iter().chain(others.into_iter().flatten());
-        let found = hosts().find_map(|host| host.find(path.as_bytes()));
-        let found = found.or_else(|| hosts().find_map(|host| host.default.as_ref()));
-        found.or(index.default.as_deref()).cloned()
+        index.restriction(&host, path, matched).or(route).cloned()
+    }
+
+    /// The path to forward instead of one that matches its rule only when it is resolved. An application that does not
+    /// resolve `/private/../public` would serve a path that the rule does not expose.
+    pub(super) fn resolved_path(&self, host: &str, path: &str) -> Option<Vec<u8>> {
+        let path = Some(path.as_bytes()).filter(|path| !path::is_plain(path))?;
+        let index = self.index.load();
+        let (_, rule) = index.rule(&canonical(host), &path::normalize(path))?;
+        (!matches(rule, &path::decode(path))).then(|| path::resolve(path))
+    }
+}
+
+fn canonical(host: &str) -> Cow<'_, str> {
+    let host = host.trim_end_matches('.');
+    // Most hosts are already in lower case, and need no copy.
+    match host.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        true => Cow::Owned(host.to_ascii_lowercase()),
+        false => Cow::Borrowed(host),
+    }
+}
+
+fn matches(rule: &Rule, path: &[u8]) -> bool {
+    let rest = path.strip_prefix(&*rule.path);
+    rest.is_some_and(|rest| rest.is_empty() || (!rule.is_exact && rest.starts_with(b"/")))
+}
+
+/// Whether the path matches the rule however often an application decodes it.
+fn matches_literally(rule: &Rule, path: &str) -> bool {
+    let needs_escapes = || !rule.path.iter().all(u8::is_ascii_graphic);
+    matches(rule, path.as_bytes())
+        || (needs_escapes() && matches(rule, &path::decode(path.as_bytes())))
+}
+
+impl Index {
+    fn compile(&mut self, host: &str, writer: &Writer) {
+        let all = writer
+            .hosts
+            .get(host)
+            .into_iter()
+            .flat_map(BTreeMap::values);
+        let allowed = all.filter(|def| self.reservations.allows(host, &def.precedence.namespace));
+        match Host::of(host, allowed) {
+            Some(compiled) => self.hosts.insert(host.into(), Arc::new(compiled)),
+            None => self.hosts.remove(host),
+        };
+    }
+
+    /// The entries that match a host, the most specific first. Each is looked up on demand.
+    fn levels<'a>(&'a self, host: &str) -> impl Iterator<Item = &'a Host> {
+        let found = (0..3).filter_map(move |level| match level {
+            0 => self.hosts.get(host),
+            1 => self.hosts.get(&*wildcard_of(host)?),
+            _ => self.hosts.get(""),
+        });
+        found.map(|host| &**host)
+    }
+
+    fn rule(&self, host: &str, path: &[u8]) -> Option<(&Host, &Rule)> {
+        let mut found = self
+            .levels(host)
+            .filter_map(|level| Some((level, level.find(path)?)));
+        found.find(|(_, rule)| self.reservations.allows(host, &rule.route.namespace))
+    }
+
+    /// A default backend beside rules gets no host that another Ingress names more specifically.
+    fn default_for(&self, host: &str) -> Option<&Route> {
+        let own = self
+            .levels(host)
+            .next()
+            .and_then(|level| level.default.as_ref());
+        let mut defaults = own.into_iter().chain(&self.default);
+        defaults.find(|route| self.reservations.allows(host, &route.namespace))
+    }
+
+    /// The route of a restriction that some reading of the path would meet instead of the `matched` rule.
+    fn restriction(
+        &self,
+        host: &str,
+        path: &str,
+        matched: Option<(&Host, &Rule)>,
+    ) -> Option<&Route> {
+        let allowed = |route: &Route| self.reservations.allows(host, &route.namespace);
+        let (mut folded, mut passed) = (None, None::<&Rule>);
+        for level in self.levels(host) {
+            let own = matched.and_then(|(of, rule)| std::ptr::eq(of, level).then_some(rule));
+            if level.has_restrictions() {
+                let folded = folded.get_or_insert_with(|| Folded::of(path));
+                let is_certain =
+                    |rule: &&Rule| !folded.is_ambiguous && matches_literally(rule, path);
+                let found = match passed {
+                    None => level.restriction(folded, own.filter(is_certain), allowed),
+                    Some(rule) if is_certain(&rule) => None,
+                    // A reading that leaves the rule falls to this level, but still reaches the rule's application.
+                    Some(rule) => level.restriction(folded, None, |route| {
+                        route.namespace == rule.route.namespace
+                    }),
+                };
+                if found.is_some() {
+                    return found;
+                }
+            }
+            passed = passed.or(own);
+            if passed.is_some() && path::is_plain(path.as_bytes()) && path.is_ascii() {
+                break;
+            }
+        }
+        None
     }
 }

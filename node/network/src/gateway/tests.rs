@@ -2,10 +2,12 @@
 //! <https://kubernetes.io/docs/concepts/services-networking/ingress/#examples>, and what they leave open.
 
 use super::certs::{BadCertificate, Certificates};
-use super::routes::{Backend, Route, Routes};
+use super::{Backend, CertificateSlot, Route, Routes};
 use crate::table::PortRef;
+use euston_api::gateway::{Precedence, RESERVED_HOSTS, Reservations};
 use k8s_openapi::api::networking::v1::Ingress;
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 fn backend(name: &str) -> Value {
     json!({"service": {"name": name, "port": {"number": 80}}})
@@ -17,9 +19,10 @@ fn ingress(name: &str, created: i64, rules: &[&str], default: Option<&str>) -> I
         .iter()
         .map(|rule| {
             let parts: Vec<&str> = rule.split('|').collect();
-            let [host, path, service] = parts[..] else {
+            let [host, ref path @ .., service] = parts[..] else {
                 panic!("{rule}")
             };
+            let path = path.join("|");
             let kind = match &path[..1] {
                 "=" => "Exact",
                 "^" => "Prefix",
@@ -90,12 +93,15 @@ fn the_table_of_kubernetes() {
         ("^", "/aaa/bbb", "/aaa/bbbxyz", false),
         ("~", "/foo", "/foo/bar", true),
         ("~", "", "/foo/bar", true),
-        // Paths are compared as they were sent.
+        // Paths are compared in normal form.
         ("^", "/foo", "/FOO", false),
-        ("^", "/foo", "/%66oo", false),
+        ("^", "/foo", "/%66oo", true),
         ("^", "/foo", "/foo//x", true),
-        ("^", "/foo", "//foo", false),
-        ("^", "/foo", "/foo/../bar", true),
+        ("^", "/foo", "//foo", true),
+        ("^", "/foo", "/foo/../bar", false),
+        ("^", "/foo", "/foo/..%2fbar", false),
+        ("^", "/foo", "/foo/..;/bar", false),
+        ("^", "/a%20b", "/a%20b/c", true),
         ("^", "/", "//", true),
         ("=", "/", "/", true),
         ("=", "/", "/x", false),
@@ -168,7 +174,7 @@ fn default_backends_take_what_is_left() {
     let routes = Routes::default();
     routes.apply(&ingress("late", 9, &["a.example|^/x|x"], Some("of-a")));
     assert_eq!(service(routes.find("a.example", "/y")), "of-a");
-    assert_eq!(service(routes.find("b.example", "/y")), "of-a");
+    assert_eq!(service(routes.find("b.example", "/y")), "-");
     // An Ingress with only a default backend is the global default.
     routes.apply(&ingress("all", 10, &[], Some("global")));
     for (host, path, expect) in [
@@ -236,6 +242,152 @@ fn annotations_of_other_controllers_restrict_an_ingress() {
         let route = routes.find("h", path).unwrap();
         assert_eq!(route.backend, Backend::Restricted(key.into()));
         assert!(route.force_tls);
+    }
+}
+
+/// Checks which paths are restricted by `rule`, beside the open rules.
+fn check_restricted(rule: &str, open: &[&str], restricted: &str, served: &str) {
+    let routes = Routes::default();
+    routes.apply(&ingress("open", 0, open, None));
+    let mut private = ingress("private", 1, &[&format!("{rule}|web")], None);
+    private.metadata.annotations = Some([("haproxy.org/auth-type".into(), "basic".into())].into());
+    routes.apply(&private);
+    for (paths, expect) in [(restricted, "Some(Restricted"), (served, "web")] {
+        for path in paths.split_whitespace() {
+            let found = service(routes.find("h", path));
+            assert!(found.starts_with(expect), "{path} with {rule}: {found}");
+        }
+    }
+}
+
+#[test]
+fn a_restricted_path_is_restricted_in_every_spelling() {
+    let spellings = r"/admin //admin /./admin /x/../admin /admin/../x /%61dmin /%2561dmin /ADMIN /admin;x /admin. /admin%20
+        /admin%00x /admin%3Fx /admin%2Fx /\admin /x/..;/admin //host/admin /%u0061dmin /ａdmin /adm%C4%B1n";
+    let ordinary =
+        "/ /administrator /x/admin /x%2Fadmin /a%20b /100%25 /% /x//admin /x/../y /caf%C3%A9";
+    for rule in [
+        "h|^/admin",
+        "h|~/admin(/|$)(.*)",
+        "h|~/admin/*",
+        "h|^/admin/(.*)",
+    ] {
+        check_restricted(rule, &["h|^/|web"], spellings, ordinary);
+    }
+    let all = &["h|^/|web", "h|^/api/v1|web"];
+    check_restricted("h|=/key", all, "/key/ /KEY /key%3F/x", "/key/x");
+    check_restricted("h|~/ad.*", all, "/ad /ads/x", "/a");
+    check_restricted("h|~/api/v[0-9]/key", all, "/api/v1/key", "/api/x");
+    check_restricted("h|~/a|/b", all, "/a /b", "");
+    check_restricted("h|^/", all, "/x", "/api/v1");
+    // An exception from a restriction holds only in its own spelling.
+    for rule in ["h|^/", "|^/"] {
+        check_restricted(
+            rule,
+            &["h|^/public|web"],
+            "/x /%70ublic /public/%252e%252e/x",
+            "/public/a%2Fb%3F",
+        );
+    }
+}
+
+#[test]
+fn a_path_is_rewritten_only_if_it_needs_that_to_match() {
+    let routes = Routes::default();
+    routes.apply(&ingress("one", 0, &["h|^/public|web"], None));
+    assert_eq!(routes.resolved_path("h", "/%70ublic//a%2Fb/../c"), None);
+    assert_eq!(
+        routes
+            .resolved_path("h", "/private/..%2Fpublic/a%20b")
+            .unwrap(),
+        b"/public/a%20b"
+    );
+}
+
+fn foreign(mut ingress: Ingress) -> Ingress {
+    ingress.metadata.namespace = Some("other".into());
+    ingress
+}
+
+fn reservations(list: &str) -> Arc<Reservations> {
+    let class = json!({"metadata": {"annotations": {RESERVED_HOSTS: list}}, "spec": {"controller": "euston.dev/gateway"}});
+    Arc::new(Reservations::of([&serde_json::from_value(class).unwrap()]))
+}
+
+#[test]
+fn a_default_backend_beside_rules_gets_no_other_host() {
+    for host in ["own.example", "shop.example", "*.example", ""] {
+        let routes = Routes::default();
+        routes.apply(&ingress("site", 0, &["shop.example|^/a|web"], None));
+        routes.apply(&foreign(ingress(
+            "rest",
+            1,
+            &[&format!("{host}|^/x|x")],
+            Some("rest"),
+        )));
+        assert_eq!(service(routes.find("shop.example", "/b")), "-", "{host}");
+        assert_eq!(
+            routes.find("own.example", "/b").is_some(),
+            host != "shop.example"
+        );
+    }
+}
+
+#[test]
+fn a_reserved_host_reaches_only_its_namespace() {
+    for rules in [
+        &["a.shop.example|^/|x"][..],
+        &["*.shop.example|^/|x"],
+        &["|^/|x"],
+        &[],
+    ] {
+        let routes = Routes::default();
+        routes.apply(&foreign(ingress("older", 0, rules, Some("x"))));
+        routes.apply(&ingress("site", 1, &["a.shop.example|^/a|web"], None));
+        for (list, expect) in [
+            ("*.example=other,a.shop.example=shop", "-"),
+            ("*.example=shop", "-"),
+            ("", "x"),
+        ] {
+            routes.reserve(reservations(list));
+            assert_eq!(
+                service(routes.find("A.shop.example.", "/b")),
+                expect,
+                "{rules:?} {list}"
+            );
+            assert_eq!(service(routes.find("a.shop.example", "/a")), "web");
+        }
+    }
+}
+
+#[test]
+fn a_certificate_follows_the_owner_of_its_host() {
+    let (exact, wildcard, fallback) = ("a.example", "*.example", pem("fallback"));
+    for (rule, tls) in [(exact, exact), (exact, wildcard), (wildcard, wildcard)] {
+        for younger in [exact, wildcard] {
+            let all = Certificates::new(&fallback.0, &fallback.1).unwrap();
+            let claim = |created, namespace: &str, rule, tls| {
+                let ((chain, key), slot) = (pem(namespace), CertificateSlot::default());
+                slot.set(Some((chain.as_bytes(), key.as_bytes()))).unwrap();
+                let ingress = Precedence {
+                    created,
+                    namespace: namespace.into(),
+                    name: "web".into(),
+                };
+                all.claim(ingress, [rule].into(), vec![(tls, slot)]);
+                super::certs::read(chain.as_bytes(), key.as_bytes()).unwrap()
+            };
+            let (other, site) = (
+                claim(2, "other", younger, younger),
+                claim(1, "shop", rule, tls),
+            );
+            assert!(
+                all.find(Some(exact)).cert == site.cert,
+                "{rule} {tls} {younger}"
+            );
+            all.reserve(reservations("a.example=other"));
+            assert!(all.find(Some(exact)).cert == other.cert);
+        }
     }
 }
 
