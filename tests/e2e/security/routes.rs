@@ -66,6 +66,7 @@ const SERVER: &[(&str, &str, Open)] = &[
     ("POST", "/euston/v1/certificates/local/sync", Administrator),
     ("POST", "/euston/v1/certificates/rotate", Administrator),
     ("GET POST", "/euston/v1/code/HEX/HEX", Node),
+    ("GET", "/euston/v1/config-changes", Node),
     ("POST", "/euston/v1/data", Node),
     ("GET", "/euston/v1/databases", Account),
     (

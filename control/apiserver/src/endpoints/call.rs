@@ -7,6 +7,7 @@ use euston_model::kind::{Kind, Part, Subresource};
 use euston_model::options::parse_resource_version;
 use http::{HeaderMap, Method, StatusCode};
 
+use super::codec::delivery::Budget;
 use super::codec::negotiate::{self, Form};
 use super::codec::respond;
 use super::codec::table::IncludeObject;
@@ -21,6 +22,7 @@ use crate::storage::ObjectKey;
 /// An authorized, non-streaming request.
 pub(super) struct Call<'a> {
     pub(super) api: &'a Api,
+    pub(super) budget: &'a Budget,
     pub(super) resource: Resource<'a>,
     pub(super) sub: Option<Subresource>,
     pub(super) verb: &'static str,
@@ -64,7 +66,7 @@ impl Call<'_> {
                 let accepted = negotiate::accepted(headers, resource.kind)?;
                 let include = IncludeObject::parse(query)?;
                 let page = api.usage().list(resource, namespace, query).await?;
-                list::respond(resource, page, accepted, include, &api.budget).await
+                list::respond(resource, page, accepted, include, self.budget).await
             }
             ("list", None) => {
                 let selection = Selection::parse(resource.kind, namespace, query)?;
@@ -76,7 +78,7 @@ impl Call<'_> {
                 if accepted.form != Form::Metadata {
                     resource.cache.convert(&page.entries).await?;
                 }
-                list::respond(resource, page, accepted, include, &api.budget).await
+                list::respond(resource, page, accepted, include, self.budget).await
             }
             ("create" | "deletecollection", None) if target.name.is_none() && all_namespaces => {
                 Err(not_allowed())
@@ -102,7 +104,7 @@ impl Call<'_> {
                 keyvalue::remove(registry, resource, namespace, name, asked, body).await
             }
             ("deletecollection", None) => {
-                let budget = &api.budget;
+                let budget = self.budget;
                 write::delete_collection(
                     registry, resource, namespace, headers, query, body, budget,
                 )

@@ -11,11 +11,11 @@ use http::StatusCode;
 use prometheus::TextEncoder;
 use prometheus::proto::{Bucket, LabelPair, Metric, MetricFamily, MetricType};
 
+use super::Api;
 use super::codec::respond;
 use super::discovery::{GIT_VERSION, VERSION};
 use super::request::ResourcePath;
 use super::verbs::apply;
-use super::{Api, STREAMS_MAX};
 use crate::resources::table::ServedResources;
 
 const MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -99,7 +99,7 @@ fn families(api: &Api) -> Vec<MetricFamily> {
         ("git_version", GIT_VERSION),
     ];
     let (reads, writes) = (api.reads.count() as f64, api.writes.count() as f64);
-    let streams = STREAMS_MAX.saturating_sub(api.streams.available_permits()) as f64;
+    let streams = api.streams.in_use() as f64;
     let started = api.started.duration_since(SystemTime::UNIX_EPOCH);
     vec![
         family(

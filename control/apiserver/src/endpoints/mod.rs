@@ -6,6 +6,7 @@
 //! verbs          list, watch, create, update, patch, apply, delete
 //! subresources   scale, binding, eviction, log, exec, proxy, token, bucket data
 //! bucket_batch   a node's batches of bucket calls
+//! config_changes the names of a node's changed ConfigMaps and Secrets
 //! routes         the routes of other crates, behind the same filters
 //! codec          content negotiation, request bodies and response formats
 //! discovery      discovery and OpenAPI documents
@@ -18,6 +19,7 @@ mod audited;
 mod bucket_batch;
 mod call;
 mod codec;
+mod config_changes;
 mod discovery;
 mod filters;
 mod health;
@@ -29,6 +31,7 @@ mod request;
 mod request_info;
 pub mod routes;
 mod serve;
+mod stream_slots;
 mod subresources;
 pub(crate) mod usage;
 mod verbs;
@@ -45,7 +48,6 @@ use euston_model::error::{ApiError, Result};
 use euston_tls::HttpsClient;
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::access::Access;
@@ -59,7 +61,7 @@ use discovery::documents;
 use filters::Requester;
 use in_flight::InFlight;
 use request_info::RequestInfo;
-use serve::STREAMS_MAX;
+use stream_slots::{StreamSlots, tenant};
 use subresources::keyvalue;
 use usage::NodeFigures;
 
@@ -87,7 +89,7 @@ pub struct Api {
     fairness: Option<Fairness>,
     reads: InFlight,
     writes: InFlight,
-    streams: Arc<Semaphore>,
+    streams: StreamSlots,
     budget: Budget,
     bucket_slots: keyvalue::Slots,
     shutdown: CancellationToken,
@@ -135,7 +137,7 @@ impl Api {
             fairness: filters.fairness,
             reads: InFlight::new(limits.reads_max),
             writes: InFlight::new(limits.writes_max),
-            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            streams: StreamSlots::new(),
             budget: Budget::new(),
             bucket_slots: keyvalue::Slots::default(),
             shutdown,
@@ -178,7 +180,13 @@ impl Api {
             return self.resource(requester, parts, target, info, body).await;
         }
         let (user, path, query) = (requester.user, parts.uri.path(), &info.query);
-        self.authorize(user, &info.asked(parts))?;
+        // That stream authorizes each name, so nodes need no role for it.
+        if !(info.is_config_changes && user.node().is_some()) {
+            self.authorize(user, &info.asked(parts))?;
+        }
+        if info.is_config_changes {
+            return Box::pin(self.config_changes(user, query)).await;
+        }
         if let Some(workload) = &info.logs {
             let (client, query) = (self.node_client.as_ref(), parts.uri.query());
             let logs = workload_logs::get(&self.registry, client, workload, query.unwrap_or(""));
@@ -239,7 +247,7 @@ impl Api {
         to: &Remote,
         body: Body,
     ) -> Result<Response> {
-        let pipe = self.pipe(parts)?;
+        let pipe = self.pipe(self.streams.acquire(&tenant(user, None))?, parts);
         Box::pin(aggregated::pass(
             &self.aggregated,
             to,

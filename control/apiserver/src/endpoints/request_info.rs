@@ -17,6 +17,7 @@ pub(super) struct RequestInfo {
     pub(super) target: Option<ResourcePath>,
     /// The workload whose recent logs are requested.
     pub(super) logs: Option<Workload>,
+    pub(super) is_config_changes: bool,
     pub(super) query: Query,
     /// `None` for a method that no built-in resource serves.
     pub(super) verb: Option<&'static str>,
@@ -29,6 +30,7 @@ impl RequestInfo {
         let mut info = RequestInfo {
             target: ResourcePath::parse(parts.uri.path()),
             logs: None,
+            is_config_changes: false,
             query: Query::parse(parts.uri.query()),
             verb: None,
             method: String::new(),
@@ -36,6 +38,7 @@ impl RequestInfo {
         let Some(target) = &mut info.target else {
             info.method = parts.method.as_str().to_ascii_lowercase();
             if parts.method == Method::GET {
+                info.is_config_changes = parts.uri.path() == euston_api::config_changes::PATH;
                 info.logs = Workload::of_path(parts.uri.path());
             }
             return info;
@@ -92,6 +95,8 @@ impl RequestInfo {
     }
 
     pub(super) fn is_long_running(&self) -> bool {
-        self.verb == Some("watch") || CONNECTIONS.contains(&self.subresource())
+        self.verb == Some("watch")
+            || self.is_config_changes
+            || CONNECTIONS.contains(&self.subresource())
     }
 }

@@ -6,11 +6,10 @@ use axum::body::Body;
 use axum::response::Response;
 use euston_access::RequestAttributes;
 use euston_model::error::{ApiError, Result};
-use euston_model::kind::Subresource;
+use euston_model::kind::{ProxyTo, Subresource};
 use futures::future::BoxFuture;
 use http::request::Parts;
 use hyper::upgrade::OnUpgrade;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::call::{Call, not_allowed};
 use super::codec::table::IncludeObject;
@@ -18,6 +17,7 @@ use super::codec::{negotiate, respond, response_format};
 use super::filters::Requester;
 use super::request::{Query, ResourcePath};
 use super::request_info::RequestInfo;
+use super::stream_slots::{StreamSlot, tenant};
 use super::subresources::{agent, connect, keyvalue, log, proxy};
 use super::verbs::apply;
 use super::verbs::selection::Selection;
@@ -27,10 +27,6 @@ use crate::admission::{AdmissionAttributes, Connection};
 use crate::resources::Resource;
 use crate::resources::table::ServedResource;
 use crate::storage::ObjectKey;
-
-/// The maximum number of open watches, log streams and connections to nodes. Each costs about 2 KiB
-/// while idle.
-pub(super) const STREAMS_MAX: usize = 20_000;
 
 /// The timeout of non-streaming requests (kube-apiserver's `request-timeout`).
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -136,6 +132,8 @@ impl Api {
                     .ok_or_else(ApiError::no_such_path)?,
             ),
         };
+        let tenant = tenant(user, namespace);
+        let budget = self.budget.of_tenant(tenant.clone());
         if let Some(
             sub @ (Subresource::Exec
             | Subresource::Attach
@@ -143,7 +141,15 @@ impl Api {
             | Subresource::Proxy(_)),
         ) = sub
         {
-            return self.relay(resource, sub, parts, target, query, body).await;
+            let slot = match sub {
+                Subresource::Proxy(ProxyTo::Node) => self.streams.acquire(&tenant)?,
+                _ => self
+                    .streams
+                    .acquire_relay(&tenant, euston_streams::wanted_upgrade(headers).is_some())?,
+            };
+            return self
+                .relay((resource, sub), parts, target, query, body, slot)
+                .await;
         }
         if sub == Some(Subresource::Data) {
             if !Subresource::Data.verbs().contains(&verb) {
@@ -151,28 +157,25 @@ impl Api {
             }
             let key = self.key(resource, target)?;
             let (slots, asked) = (&self.bucket_slots, (method, query));
-            let (body, _charge) = self.budget.charge(body);
+            let (body, _charge) = budget.charge(body);
             let work = keyvalue::answer(&self.registry, slots, resource, &key, asked, body);
             return Box::pin(work).await;
         }
-        let streams = watching || sub == Some(Subresource::Log);
-        if streams {
-            let permit = self.place()?;
-            let response = match sub {
-                Some(_) => {
-                    let key = self.key(resource, target)?;
-                    let client = self.node_client.as_ref();
-                    let log = log::get(&self.registry, resource, &key, query, client).await?;
-                    if euston_streams::wanted_upgrade(headers).is_some() {
-                        return log::over_websocket(log, headers, self.pipe(parts)?);
-                    }
-                    log
-                }
-                None => {
-                    return self.watch(resource, namespace, parts, query, permit).await;
-                }
-            };
-            return Ok(held(response, permit));
+        if sub == Some(Subresource::Log) {
+            let (key, slot) = (
+                self.key(resource, target)?,
+                self.streams.acquire_relay(&tenant, false)?,
+            );
+            let client = self.node_client.as_ref();
+            let log = log::get(&self.registry, resource, &key, query, client, &slot).await?;
+            if euston_streams::wanted_upgrade(headers).is_some() {
+                return log::over_websocket(log, headers, self.pipe(slot, parts));
+            }
+            return Ok(held(log, slot));
+        }
+        if watching {
+            let slot = self.streams.acquire(&tenant)?;
+            return self.watch(resource, namespace, parts, query, slot).await;
         }
         let reading = matches!(verb, "get" | "list");
         let gate = if reading { &self.reads } else { &self.writes };
@@ -180,9 +183,10 @@ impl Api {
         // Zero selects the default timeout.
         let asked = query.duration("timeout")?.filter(|t| !t.is_zero());
         let limit = asked.map_or(REQUEST_TIMEOUT, |asked| asked.min(REQUEST_TIMEOUT));
-        let (body, _charge) = self.budget.charge(body);
+        let (body, _charge) = budget.charge(body);
         let call = Call {
             api: self,
+            budget: &budget,
             resource,
             sub,
             verb,
@@ -195,7 +199,7 @@ impl Api {
         let work: BoxFuture<'_, Result<Response>> = Box::pin(call.answer(target, body));
         match tokio::time::timeout(limit, work).await {
             Ok(Ok(response)) if negotiate::yaml(headers, resource.kind) => {
-                Box::pin(response_format::in_yaml(response, &self.budget)).await
+                Box::pin(response_format::in_yaml(response, &budget)).await
             }
             Ok(result) => result,
             Err(_) => Err(ApiError::timeout(format!(
@@ -204,21 +208,7 @@ impl Api {
         }
     }
 
-    /// Reserves a stream slot.
-    fn place(&self) -> Result<OwnedSemaphorePermit> {
-        self.streams.clone().try_acquire_owned().map_err(|_| {
-            ApiError::too_many_requests(format!(
-                "{STREAMS_MAX} watches and log streams are open already, please try again later"
-            ))
-        })
-    }
-
-    /// Reserves a stream slot for a client that may be connected to a node.
-    pub(super) fn pipe(&self, parts: &Parts) -> Result<agent::Pipe> {
-        Ok(self.pipe_at(self.place()?, parts))
-    }
-
-    fn pipe_at(&self, permit: OwnedSemaphorePermit, parts: &Parts) -> agent::Pipe {
+    pub(super) fn pipe(&self, permit: StreamSlot, parts: &Parts) -> agent::Pipe {
         agent::Pipe {
             upgrade: parts.extensions.get::<OnUpgrade>().cloned(),
             permit,
@@ -229,15 +219,15 @@ impl Api {
     /// Relays a request to a node. It has no timeout.
     async fn relay(
         &self,
-        resource: Resource<'_>,
-        sub: Subresource,
+        (resource, sub): (Resource<'_>, Subresource),
         parts: &Parts,
         target: &ResourcePath,
         query: &Query,
         body: Body,
+        slot: StreamSlot,
     ) -> Result<Response> {
         let (registry, client) = (&self.registry, self.node_client.as_ref());
-        let pipe = self.pipe(parts)?;
+        let pipe = self.pipe(slot, parts);
         let connection = Connection {
             operation: "CONNECT",
             name: target.name.as_deref().unwrap_or_default(),
@@ -289,7 +279,7 @@ impl Api {
         namespace: Option<&str>,
         parts: &Parts,
         query: &Query,
-        permit: OwnedSemaphorePermit,
+        permit: StreamSlot,
     ) -> Result<Response> {
         let headers = &parts.headers;
         let selection = Selection::parse(resource.kind, namespace, query)?;
@@ -304,7 +294,7 @@ impl Api {
         // An upgrade to any other protocol gets plain HTTP, as from kube-apiserver.
         let upgrades = euston_streams::wanted_upgrade(headers).is_some_and(|to| to == "websocket");
         let (held, pipe) = if upgrades {
-            (None, Some(self.pipe_at(permit, parts)))
+            (None, Some(self.pipe(permit, parts)))
         } else {
             (Some(permit), None)
         };
@@ -342,10 +332,10 @@ impl Api {
 /// response is never reformatted.
 struct Held {
     body: Body,
-    _permit: OwnedSemaphorePermit,
+    _permit: StreamSlot,
 }
 
-pub(super) fn held(response: Response, permit: OwnedSemaphorePermit) -> Response {
+pub(super) fn held(response: Response, permit: StreamSlot) -> Response {
     response.map(|body| {
         Body::new(Held {
             body,

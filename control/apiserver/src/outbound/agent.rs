@@ -26,6 +26,7 @@ pub struct Agent<'a> {
     client: &'a HttpsClient,
     address: SocketAddr,
     node: &'a str,
+    is_dedicated: bool,
 }
 
 impl<'a> Agent<'a> {
@@ -65,7 +66,16 @@ impl<'a> Agent<'a> {
             client,
             address: SocketAddr::new(address, port),
             node,
+            is_dedicated: false,
         })
+    }
+
+    /// Sets whether each request has its own connection, so that an unread response delays no other.
+    pub fn dedicated(self, is_dedicated: bool) -> Self {
+        Self {
+            is_dedicated,
+            ..self
+        }
     }
 
     /// Where it listens.
@@ -85,6 +95,11 @@ impl<'a> Agent<'a> {
         what: &str,
     ) -> Result<http::Response<Incoming>> {
         let request = self.addressed(request)?;
+        if self.is_dedicated {
+            return self
+                .answer(self.client.upgrade(request), within, what)
+                .await;
+        }
         self.answer(self.client.send(request), within, what).await
     }
 

@@ -2,6 +2,7 @@
 //! evict pods that do not tolerate a taint, and force-delete fenced pods that block their
 //! replacements.
 
+mod api_access;
 mod eviction;
 mod fence;
 mod fencing_delay;
@@ -22,6 +23,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     tokio::join!(
         ranges::run(shared.clone()),
         monitor::run(shared.clone()),
+        api_access::run(shared.clone()),
         taints::run(shared.clone()),
         fencing_delay::run(shared.clone()),
         fence::run(shared)

@@ -11,25 +11,28 @@ use std::task::{Context, Poll, ready};
 use axum::body::Body;
 use bytes::Bytes;
 use euston_model::error::{ApiError, Result};
+use euston_shares::{Permit, Pool, Tenant};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use http_body::Frame;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 /// The memory budget in KiB for bodies in flight: responses larger than one chunk, and partly
 /// received requests. 256 MiB holds about 80 bodies of the maximum size or thousands of slowly read
 /// lists. Small responses do not use it. When it is exhausted, clients get 429.
-const HELD_KIB_MAX: u32 = 256 << 10;
+const HELD_KIB_MAX: usize = 256 << 10;
 
-/// The memory budget for bodies in flight.
+/// A tenant's access to the memory budget for bodies in flight.
 #[derive(Clone)]
-pub struct Budget(Arc<Semaphore>);
+pub struct Budget {
+    pool: Pool,
+    tenant: Tenant,
+}
 
 /// A part of the budget. Released on drop.
-pub struct Held(Option<OwnedSemaphorePermit>);
+pub struct Held(Option<Permit>);
 
 impl Budget {
     /// A full budget.
@@ -37,22 +40,31 @@ impl Budget {
         Self::of(HELD_KIB_MAX)
     }
 
-    fn of(kib: u32) -> Self {
-        Budget(Arc::new(Semaphore::new(kib as usize)))
+    fn of(kib: usize) -> Self {
+        Budget {
+            pool: Pool::with_reserve(kib, kib / 16),
+            tenant: Tenant::CLUSTER,
+        }
     }
 
-    /// Reserves `bytes`. A request larger than the whole budget takes all of it.
+    /// The same budget, limited to the tenant's share.
+    pub fn of_tenant(&self, tenant: Tenant) -> Self {
+        Budget {
+            pool: self.pool.clone(),
+            tenant,
+        }
+    }
+
+    /// Reserves `bytes`. One request takes at most half of the budget.
     ///
     /// # Errors
     /// 429 if too little is free.
     pub fn hold(&self, bytes: usize) -> Result<Held> {
-        let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX);
-        let permit = self.0.clone().try_acquire_many_owned(kib.min(HELD_KIB_MAX));
-        let permit = permit.map_err(|_| {
-            ApiError::too_many_requests(
-                "too many large bodies are in flight, please try again later",
-            )
-        })?;
+        let kib = bytes.div_ceil(1024).min(HELD_KIB_MAX / 2);
+        let permit = self
+            .pool
+            .try_acquire(&self.tenant, kib)
+            .ok_or_else(exhausted)?;
         Ok(Held(Some(permit)))
     }
 
@@ -67,6 +79,10 @@ impl Budget {
         };
         (Body::new(charged), held)
     }
+}
+
+fn exhausted() -> ApiError {
+    ApiError::too_many_requests("too many large bodies are in flight, please try again later")
 }
 
 /// The budget held by a request body. Released on drop.
@@ -97,11 +113,12 @@ impl http_body::Body for Charged {
             Some(frame) => frame?,
         };
         if let Some(data) = frame.data_ref().filter(|data| !data.is_empty()) {
-            let more = self.budget.hold(data.len())?.0;
-            let mut held = self.held.lock();
-            match (&mut held.0, more) {
-                (Some(held), Some(more)) => held.merge(more),
-                (held, more) => *held = more,
+            match &mut *self.held.lock() {
+                Held(Some(permit)) => permit
+                    .try_grow(data.len().div_ceil(1024))
+                    .then_some(())
+                    .ok_or_else(exhausted)?,
+                held => *held = self.budget.hold(data.len())?,
             }
         }
         Poll::Ready(Some(Ok(frame)))
@@ -211,6 +228,15 @@ mod tests {
 
     fn endless() -> impl Stream<Item = Result<Bytes>> + Send {
         futures::stream::repeat(Ok(Bytes::from_static(b"x")))
+    }
+
+    #[test]
+    fn one_namespace_leaves_memory_for_the_others() {
+        let all = Budget::new();
+        let [greedy, quiet] =
+            ["greedy", "quiet"].map(|name| all.of_tenant(Tenant::namespace(name)));
+        let _held = Vec::from_iter(std::iter::from_fn(|| greedy.hold(1 << 20).ok()));
+        assert!(quiet.hold(3 << 20).is_ok());
     }
 
     #[tokio::test(start_paused = true)]

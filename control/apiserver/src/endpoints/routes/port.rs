@@ -87,6 +87,11 @@ impl Routes {
                 euston_api::keyvalue::BATCH_PATH,
                 "bucket.batch",
             ),
+            (
+                Method::GET,
+                euston_api::config_changes::PATH,
+                "config.changes",
+            ),
             (Method::GET, &logs, "logs.read"),
             (Method::POST, keys::PATH, "signing-key.add"),
             (Method::DELETE, &key, "signing-key.remove"),

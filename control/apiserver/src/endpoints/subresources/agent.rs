@@ -15,10 +15,10 @@ use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use crate::endpoints::serve::held;
+use crate::endpoints::stream_slots::StreamSlot;
 
 /// How long a client may take to complete the upgrade that it requested.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -89,7 +89,7 @@ pub struct Pipe {
     /// The client's connection, if it can be upgraded.
     pub upgrade: Option<OnUpgrade>,
     /// Its stream slot.
-    pub permit: OwnedSemaphorePermit,
+    pub permit: StreamSlot,
     /// Closes the connection on shutdown.
     pub shutdown: CancellationToken,
 }
@@ -167,7 +167,7 @@ pub fn refused(refusal: Refusal) -> ApiError {
 /// Waits for an upgrade, then runs `then` until it ends or the server shuts down.
 fn upgraded<T, F>(
     upgrade: impl Future<Output = std::result::Result<T, hyper::Error>> + Send + 'static,
-    permit: OwnedSemaphorePermit,
+    permit: StreamSlot,
     shutdown: CancellationToken,
     then: impl FnOnce(T) -> F + Send + 'static,
 ) where

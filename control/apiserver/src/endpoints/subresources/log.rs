@@ -14,6 +14,7 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::agent::{Pipe, container, no_body, node_of, refused};
 use crate::endpoints::request::Query;
+use crate::endpoints::stream_slots::StreamSlot;
 use crate::outbound::agent::{ANSWER_TIMEOUT, Agent};
 use crate::registry::Registry;
 use crate::resources::{Resource, name_of};
@@ -45,6 +46,7 @@ pub async fn get(
     key: &ObjectKey,
     query: &Query,
     client: Option<&HttpsClient>,
+    slot: &StreamSlot,
 ) -> Result<Response> {
     let entry = registry.get(resource, key).await?;
     let pod = Pod::from_json(&entry.value).map_err(ApiError::internal)?;
@@ -56,7 +58,7 @@ pub async fn get(
         // As in Kubernetes, an unscheduled pod has an empty log.
         return Ok(plain(StatusCode::OK, Body::empty()));
     }
-    let agent = Agent::of(registry.table(), client, node)?;
+    let agent = Agent::of(registry.table(), client, node)?.dedicated(slot.is_dedicated);
     let namespace = entry.namespace();
     let path = format!(
         "/containerLogs/{namespace}/{pod_name}/{container}?{}",

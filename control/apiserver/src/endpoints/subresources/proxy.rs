@@ -160,7 +160,8 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
                 })?
         }
     };
-    let agent = Agent::of(registry.table(), client, &destination.node)?;
+    let agent =
+        Agent::of(registry.table(), client, &destination.node)?.dedicated(pipe.permit.is_dedicated);
     let what = format!("{} of {}", parts.method, parts.uri.path());
     let request = inward(&destination.root, target, parts, call.body)?;
     let answer = if upgrades {
