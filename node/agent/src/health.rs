@@ -5,6 +5,7 @@ use euston_heartbeat::SHUTTING_DOWN;
 use k8s_openapi::api::core::v1::Node as ApiNode;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
+use std::time::Instant;
 
 /// The node's state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -12,6 +13,8 @@ pub(crate) struct Health {
     /// It has addresses for pods.
     pub(crate) has_range: bool,
     pub(crate) stopping: bool,
+    /// It can write to the API, but cannot watch its pods or routes.
+    pub(crate) cannot_watch: bool,
     pub(crate) memory_pressure: bool,
     pub(crate) disk_pressure: bool,
 }
@@ -39,6 +42,27 @@ impl TransitionTimes {
             *known = fresh();
         }
         known.1.clone()
+    }
+}
+
+/// Lease renewals, 10 s apart, during one interruption of a watch after which the node is not ready.
+const RENEWALS_WITHOUT_WATCH: u32 = 4;
+
+/// Tells a failure of the node's watches from one of the whole API, during which no renewal succeeds.
+#[derive(Default)]
+pub(crate) struct WatchCheck {
+    interrupted: Option<Instant>,
+    renewals: u32,
+}
+
+impl WatchCheck {
+    /// Records a renewal and the start of the longest current interruption. Returns [`Health::cannot_watch`].
+    pub(crate) fn renewed(&mut self, interrupted: Option<Instant>) -> bool {
+        if std::mem::replace(&mut self.interrupted, interrupted) != interrupted {
+            self.renewals = 0;
+        }
+        self.renewals += u32::from(interrupted.is_some());
+        self.renewals >= RENEWALS_WITHOUT_WATCH
     }
 }
 
@@ -75,6 +99,9 @@ impl Health {
             Self {
                 has_range: false, ..
             } => (false, ("KubeletNotReady", "the node has no podCIDR yet")),
+            Self {
+                cannot_watch: true, ..
+            } => (false, ("KubeletNotReady", "the node cannot watch the API")),
             _ => (true, ("KubeletReady", "kubelet is posting ready status")),
         };
         condition("Ready", is, why, times, now)
@@ -115,6 +142,17 @@ mod tests {
             )
         });
         words.collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn only_one_interruption_that_outlasts_several_renewals_counts() {
+        let (mut check, now) = (WatchCheck::default(), Instant::now());
+        assert!((1..10).all(|n| !check.renewed(Some(now + std::time::Duration::from_secs(n)))));
+        assert_eq!(
+            [(); 4].map(|()| check.renewed(Some(now))),
+            [false, false, false, true]
+        );
+        assert!((1..10).all(|_| !check.renewed(None)));
     }
 
     #[test]

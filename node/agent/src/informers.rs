@@ -48,6 +48,21 @@ impl Informers {
         }
     }
 
+    /// The start of the longest current interruption of a watch.
+    pub(crate) fn interrupted_since(&self) -> Option<std::time::Instant> {
+        let all = [
+            self.pods.interrupted_since(),
+            self.nodes.interrupted_since(),
+            self.services.interrupted_since(),
+            self.slices.interrupted_since(),
+            self.namespaces.interrupted_since(),
+            self.policies.interrupted_since(),
+            self.classes.interrupted_since(),
+            self.ingresses.interrupted_since(),
+        ];
+        all.into_iter().flatten().min()
+    }
+
     /// Waits until all have content, listed or restored; `false` if one stopped first.
     pub(crate) async fn populated(&self) -> bool {
         self.pods.populated().await

@@ -255,6 +255,7 @@ impl Agent {
         let mut tasks = JoinSet::new();
         let informers = Informers::start(&config, &shutdown, &feeds);
         follow_network(&node, &net, transport, &informers, &mut tasks);
+        workers.launcher.links.follow(&informers.services);
         network_sync.follow(&net, &workers.launcher.configs, &mut tasks, &informers);
         for dns in dns {
             tasks.spawn(dns.serve(feeds.clone()));
@@ -288,7 +289,12 @@ impl Agent {
         tasks.spawn(handover::remove_old_copies(copies, predecessor));
         spawn_storage(&node, &workers, &informers, &mut tasks);
         let manager = spawn_pods(&node, &workers, &informers, &mut tasks);
-        tasks.spawn(node::keep_registered(node.clone(), informers.pods.clone()));
+        let watches = informers.clone();
+        tasks.spawn(node::keep_registered(
+            node.clone(),
+            informers.pods.clone(),
+            move || watches.interrupted_since(),
+        ));
         let heartbeats = HeartbeatTask {
             config: config.clone(),
             heartbeat: node.heartbeat.clone(),

@@ -3,7 +3,7 @@
 //! - [`file`] is the format: a log of records, so that a change costs what the changed object costs.
 //! - [`records`] makes the records from the agent's state, and [`restore`] reads them back.
 //!
-//! The checkpoint is used only if the node goes offline before a server has listed its objects. Otherwise a pod that was
+//! Pods and routes are restored only if the node goes offline before a server has listed its objects. Otherwise a pod that was
 //! deleted in the meantime would run for a moment after every restart.
 
 mod file;
@@ -64,7 +64,6 @@ pub(crate) async fn run(task: Arc<Checkpointer>) {
     let start = async {
         let body = read(&path).await;
         if let Some(body) = body
-            && task.offline.unless(informers.populated()).await.is_none()
             && let Err(error) = restore::restore(&task, body).await
         {
             report_unusable(&path, &error);

@@ -26,8 +26,21 @@ const ADDRESSES_TAKEN: Duration = Duration::from_secs(2);
 /// The pod of a warm standby, and its former address if that is free.
 type Standby = (Arc<BoundPod>, Option<IpAddr>);
 
-/// Restores everything, or nothing if a record cannot be decoded.
+/// Restores the ConfigMaps and Secrets at once, because reading thousands of certificates takes seconds. Restores the rest if
+/// the node goes offline before a server has listed it, unless a record cannot be decoded.
 pub(super) async fn restore(task: &Arc<Checkpointer>, body: Vec<u8>) -> io::Result<()> {
+    let applying = task.clone();
+    let applied =
+        tokio::task::spawn_blocking(move || apply_configs(&applying, &body).map(|()| body));
+    let body = applied.await.map_err(io::Error::other)??;
+    if task
+        .offline
+        .unless(task.informers.populated())
+        .await
+        .is_some()
+    {
+        return Ok(());
+    }
     let applying = task.clone();
     // The informers' handlers spawn tasks, which a blocking thread of the runtime may do.
     let applied = tokio::task::spawn_blocking(move || apply(&applying, &body));
@@ -77,6 +90,25 @@ pub(super) fn running_images(body: &[u8]) -> io::Result<BTreeSet<String>> {
     Ok(images)
 }
 
+fn apply_configs(task: &Checkpointer, body: &[u8]) -> io::Result<()> {
+    let latest = &file::latest(body)?;
+    let maps = keyed::<Entries>(latest, Kind::ConfigMap)?;
+    let secrets = keyed::<Entries>(latest, Kind::Secret)?;
+    for (kind, all) in [(ConfigKind::ConfigMap, maps), (ConfigKind::Secret, secrets)] {
+        for (key, entries) in all {
+            let data = entries.map(|entries| {
+                let entries = entries
+                    .into_iter()
+                    .map(|(name, bytes)| (name, bytes.0.into()));
+                Arc::new(ConfigData::of(entries))
+            });
+            let key = ConfigKey::new(kind, &key.namespace, &key.name);
+            task.configs.restore(&key, data);
+        }
+    }
+    Ok(())
+}
+
 fn apply(task: &Checkpointer, body: &[u8]) -> io::Result<Vec<Standby>> {
     let latest = &file::latest(body)?;
     let nodes = objects(latest, Kind::Node)?;
@@ -87,23 +119,9 @@ fn apply(task: &Checkpointer, body: &[u8]) -> io::Result<Vec<Standby>> {
     let slices = objects(latest, Kind::EndpointSlice)?;
     let classes = objects(latest, Kind::IngressClass)?;
     let ingresses = objects(latest, Kind::Ingress)?;
-    let maps = keyed::<Entries>(latest, Kind::ConfigMap)?;
-    let secrets = keyed::<Entries>(latest, Kind::Secret)?;
     let mut pods = objects::<BoundPod>(latest, Kind::Pod)?;
     let standbys = keyed::<BoundPod>(latest, Kind::Standby)?;
 
-    for (kind, all) in [(ConfigKind::ConfigMap, maps), (ConfigKind::Secret, secrets)] {
-        for (key, entries) in all {
-            let data = entries.map(|entries| {
-                let entries = entries
-                    .into_iter()
-                    .map(|(name, bytes)| (name, bytes.0.into()));
-                Arc::new(ConfigData::of(entries))
-            });
-            let key = ConfigKey::new(kind, &key.namespace, &key.name);
-            task.configs.known.restore(key, data);
-        }
-    }
     let (informers, table) = (&task.informers, &task.table);
     informers.nodes.restore(nodes);
     informers.namespaces.restore(namespaces);

@@ -1,8 +1,10 @@
 //! Environment variables for the Services of a namespace, computed once for all of its containers.
 
-use ahash::AHashMap;
-use euston_network::{Service, ServiceDef};
+use ahash::{AHashMap, AHashSet};
+use euston_client::{Informer, ObjectKey};
+use euston_network::{ServiceDef, ServiceTable};
 use euston_sandbox::SharedEnv;
+use k8s_openapi::api::core::v1::Service;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,59 +12,64 @@ use std::sync::Arc;
 /// Namespaces whose variables are cached, at about 1 KiB per Service. Evicted ones are rebuilt for
 /// the next container.
 const NAMESPACES_MAX: usize = 1024;
+/// A namespace with more changed Services since its last container is evicted.
+const CHANGED_MAX: usize = 4096;
 
 /// The variables of each namespace.
-#[derive(Default)]
-pub(crate) struct ServiceLinks(Mutex<AHashMap<String, CachedLinks>>);
+#[derive(Default, Clone)]
+pub(crate) struct ServiceLinks(Arc<Mutex<AHashMap<String, CachedLinks>>>);
 
-/// Variables by Service name, and the Service definitions that they came from.
-#[derive(Default)]
+/// Variables by Service name. Versions share the unchanged ones, which saves memory: applications are usually created one by
+/// one, each with a Service, and every pod keeps the variables from its start.
 struct CachedLinks {
-    defs: Vec<Arc<ServiceDef>>,
     links: SharedEnv,
-}
-
-impl CachedLinks {
-    /// Updates the variables for these Services, and shares the unchanged ones with earlier
-    /// versions. That saves memory: applications are usually created one by one, each with a
-    /// Service, and every pod keeps the variables from its start.
-    fn follow(&mut self, services: &[Arc<Service>]) {
-        let pairs = self.defs.iter().zip(services);
-        let same = pairs.filter(|(old, new)| Arc::ptr_eq(old, &new.def));
-        if self.defs.len() == services.len() && same.count() == services.len() {
-            return;
-        }
-        let old = self.defs.drain(..).map(|def| (def.name.clone(), def));
-        let mut old: AHashMap<Arc<str>, Arc<ServiceDef>> = old.collect();
-        for service in services {
-            let def = &service.def;
-            let known = old.remove(&*def.name);
-            if known.is_none_or(|known| !Arc::ptr_eq(&known, def)) {
-                self.links.insert(def.name.clone(), variables(def));
-            }
-            self.defs.push(def.clone());
-        }
-        for gone in old.keys() {
-            self.links.remove(gone);
-        }
-    }
+    changed: AHashSet<Arc<str>>,
 }
 
 impl ServiceLinks {
-    /// The variables of a namespace that has these Services now.
-    pub(crate) fn of(&self, namespace: &str, services: &[Arc<Service>]) -> SharedEnv {
-        let mut known = self.0.lock();
-        if !known.contains_key(namespace) {
-            if known.len() >= NAMESPACES_MAX {
-                known.clear();
+    /// Notes the changes of Services. The table must already follow the informer, so that it has each change first.
+    pub(crate) fn follow(&self, services: &Informer<Service>) {
+        let links = self.clone();
+        services.on_change(move |delta| {
+            if let Some(service) = delta.latest() {
+                links.changed(ObjectKey::of(&service.metadata));
             }
-            known.insert(namespace.to_owned(), CachedLinks::default());
+        });
+    }
+
+    fn changed(&self, service: ObjectKey) {
+        let mut known = self.0.lock();
+        if let Some(cached) = known.get_mut(&*service.namespace)
+            && cached.changed.insert(service.name)
+            && cached.changed.len() > CHANGED_MAX
+        {
+            known.remove(&*service.namespace);
         }
-        let Some(made) = known.get_mut(namespace) else {
-            return SharedEnv::default();
-        };
-        made.follow(services);
-        made.links.clone()
+    }
+
+    /// The current variables of a namespace.
+    pub(crate) fn of(&self, namespace: &str, table: &ServiceTable) -> SharedEnv {
+        let mut known = self.0.lock();
+        if known.len() >= NAMESPACES_MAX && !known.contains_key(namespace) {
+            known.clear();
+        }
+        let cached = known
+            .entry(namespace.to_owned())
+            .or_insert_with(|| CachedLinks {
+                links: SharedEnv::default(),
+                changed: table
+                    .of_namespace(namespace)
+                    .iter()
+                    .map(|one| one.def.name.clone())
+                    .collect(),
+            });
+        for name in std::mem::take(&mut cached.changed) {
+            match table.by_name(namespace, &name) {
+                Some(service) => cached.links.insert(name, variables(&service.def)),
+                None => cached.links.remove(&name),
+            };
+        }
+        cached.links.clone()
     }
 }
 
@@ -102,22 +109,22 @@ fn variables(def: &ServiceDef) -> Arc<[(String, String)]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use euston_network::ServiceTable;
     use serde_json::json;
 
     #[test]
     fn a_service_is_known_by_its_variables() {
         let table = ServiceTable::new("n1");
+        let links = ServiceLinks::default();
         let service = |name: &str, port: u16| {
             let service = json!({
                 "metadata": {"namespace": "shop", "name": name},
                 "spec": {"clusterIP": "10.96.0.7", "ports": [{"name": "http", "port": port}]},
             });
             table.apply_service(&serde_json::from_value(service).unwrap());
-            table.of_namespace("shop")
+            links.changed(ObjectKey::new("shop", name));
+            &table
         };
-        let links = ServiceLinks::default();
-        let first = links.of("shop", &service("cookie-jar", 80));
+        let first = links.of("shop", service("cookie-jar", 80));
         let text: Vec<_> = first["cookie-jar"]
             .iter()
             .map(|(k, v)| format!("{k}={v}"))
@@ -136,19 +143,20 @@ mod tests {
             ]
         );
         let same = |a: &SharedEnv, b: &SharedEnv, name: &str| Arc::ptr_eq(&a[name], &b[name]);
-        let second = links.of("shop", &service("a-tin", 81));
+        let second = links.of("shop", service("a-tin", 81));
         assert_eq!((first.len(), second.len()), (1, 2));
         assert!(same(&first, &second, "cookie-jar"), "made once");
-        let third = links.of("shop", &service("cookie-jar", 82));
+        let third = links.of("shop", service("cookie-jar", 82));
         assert!(same(&second, &third, "a-tin"));
         assert_eq!(&*third["cookie-jar"][0].1, "tcp://10.96.0.7:82");
-        assert_eq!(links.of("shop", &table.of_namespace("shop")), third);
+        assert_eq!(links.of("shop", &table), third);
         table.remove_service("shop", "cookie-jar");
-        let left = links.of("shop", &table.of_namespace("shop"));
+        links.changed(ObjectKey::new("shop", "cookie-jar"));
+        let left = links.of("shop", &table);
         assert_eq!(
             left.keys().map(|name| &**name).collect::<Vec<_>>(),
             ["a-tin"]
         );
-        assert!(links.of("other", &[]).is_empty());
+        assert!(links.of("other", &table).is_empty());
     }
 }

@@ -177,10 +177,7 @@ pub(super) async fn environment(
     .await?;
     let links = match spec.enable_service_links {
         Some(false) => SharedEnv::default(),
-        _ => {
-            let services = launcher.net.table().of_namespace(namespace(pod));
-            launcher.links.of(namespace(pod), &services)
-        }
+        _ => launcher.links.of(namespace(pod), launcher.net.table()),
     };
     let sources: Sources = found.into_iter().collect();
     let files = env_file::read(dir, &container).await?;

@@ -7,7 +7,7 @@ pub(crate) mod extended;
 
 use crate::addresses::PodAddresses;
 use crate::config::{AgentConfig, Capacity};
-use crate::health::{Health, TransitionTimes};
+use crate::health::{Health, TransitionTimes, WatchCheck};
 use crate::heartbeat::HeartbeatClient;
 use crate::images::Images;
 use crate::node::exclusive::Exclusivity;
@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -78,8 +78,12 @@ pub(crate) struct LocalNode {
     pub(crate) shutdown: CancellationToken,
 }
 
-/// Keeps the Node object and its lease until shutdown.
-pub(crate) async fn keep_registered(node: Arc<LocalNode>, pods: Informer<BoundPod>) {
+/// Keeps the Node object and its lease until shutdown. `interrupted` tells since when one of the node's watches has been down.
+pub(crate) async fn keep_registered(
+    node: Arc<LocalNode>,
+    pods: Informer<BoundPod>,
+    interrupted: impl Fn() -> Option<Instant>,
+) {
     let api: Api<ApiNode> = Api::all(node.config.client.clone());
     let work = async {
         let times = Mutex::new(TransitionTimes::default());
@@ -94,7 +98,7 @@ pub(crate) async fn keep_registered(node: Arc<LocalNode>, pods: Informer<BoundPo
         // Ready means that pods can run, and they need addresses.
         let mut images = node.images.changes();
         let mut health = node.health.subscribe();
-        tokio::join!(renew_lease(&node), async {
+        tokio::join!(renew_lease(&node, interrupted), async {
             loop {
                 let now = *health.borrow_and_update();
                 let write = || write_status(&node, &api, now, &times);
@@ -383,10 +387,10 @@ pub(crate) fn renew_time() -> String {
 }
 
 /// Renews the node's lease; other tools read from it that the node lives.
-async fn renew_lease(node: &LocalNode) {
+async fn renew_lease(node: &LocalNode, interrupted: impl Fn() -> Option<Instant>) {
     let api: Api<Lease> = Api::namespaced(node.config.client.clone(), LEASE_NAMESPACE);
     let name = &node.config.node_name;
-    let mut previous = None;
+    let (mut previous, mut watches) = (None, WatchCheck::default());
     loop {
         let lease = retry("renew the node's lease", || async {
             let _renewing = node.exclusivity.lease.lock().await;
@@ -406,6 +410,10 @@ async fn renew_lease(node: &LocalNode) {
             }
         })
         .await;
+        let cannot_watch = watches.renewed(interrupted());
+        node.health.send_if_modified(|health| {
+            std::mem::replace(&mut health.cannot_watch, cannot_watch) != cannot_watch
+        });
         let revision = revision_of(&lease.metadata);
         if let Some((before, now)) = std::mem::replace(&mut previous, revision).zip(revision)
             && !(before..before.saturating_add(REVISIONS_PER_RENEWAL_MAX)).contains(&now)

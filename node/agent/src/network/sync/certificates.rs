@@ -1,120 +1,143 @@
-//! The certificates of one Ingress: its Secrets are followed, so that a renewed certificate is in use at once.
+//! The certificates of Ingresses. Their Secrets are followed, so that a renewed certificate is in use at once.
 
 use crate::configs::{ConfigKey, ConfigKind, Configs, Watched};
+use ahash::{AHashMap, AHashSet};
+use euston_api::gateway::{Precedence, claimed_hosts};
 use euston_client::ObjectKey;
-use euston_network::Certificates;
-use futures::future::select_all;
+use euston_network::{CertificateSlot, Certificates};
 use k8s_openapi::api::networking::v1::Ingress;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::task::JoinHandle;
-use tokio_util::task::task_tracker::TaskTrackerToken;
 
-/// The retry delay for an unreadable Secret. The API server may not know yet that this node needs
-/// it.
-const AGAIN: Duration = Duration::from_secs(1);
+/// The entries without hosts that count in one Ingress. Each repeats all its hosts, and only the first usable one is served.
+const WITHOUT_HOSTS_MAX: usize = 4;
+/// Of a burst of missing Secrets, only the last are logged.
+const LOGGED_MAX: usize = 100;
 
 /// A Secret, and the hosts that it is for.
-pub(super) type TlsSecrets = Vec<(String, Vec<String>)>;
+type TlsSecrets = Vec<(String, Vec<String>)>;
 
 /// What an Ingress asks for. An entry without hosts is for all that the rules name.
-pub(super) fn wanted(ingress: &Ingress) -> TlsSecrets {
+fn wanted(ingress: &Ingress) -> TlsSecrets {
     let Some(spec) = &ingress.spec else {
         return Vec::new();
     };
     let rules = spec.rules.iter().flatten();
     let of_rules: Vec<String> = rules.filter_map(|rule| rule.host.clone()).collect();
+    let mut of_rules = std::iter::repeat_n(of_rules, WITHOUT_HOSTS_MAX);
     let tls = spec.tls.iter().flatten();
     tls.filter_map(|tls| {
         let secret = tls.secret_name.clone().filter(|name| !name.is_empty())?;
         let hosts = tls.hosts.clone().filter(|hosts| !hosts.is_empty());
-        Some((secret, hosts.unwrap_or_else(|| of_rules.clone())))
+        Some((secret, hosts.or_else(|| of_rules.next())?))
     })
     .collect()
 }
 
-/// The Secrets of an Ingress, being followed.
-pub(super) struct SecretWatch {
-    pub(super) wanted: TlsSecrets,
-    key: ObjectKey,
-    task: JoinHandle<()>,
+struct Source {
+    watched: Arc<Watched>,
+    slot: CertificateSlot,
+    /// The entries of `spec.tls` that name it.
+    users: usize,
 }
 
-impl SecretWatch {
-    pub(super) fn begin(
-        configs: &Configs,
-        key: ObjectKey,
-        wanted: TlsSecrets,
-        certificates: Arc<Certificates>,
-        loading: TaskTrackerToken,
-    ) -> Self {
-        let secrets = wanted.iter().map(|(secret, hosts)| {
-            let secret = ConfigKey::new(ConfigKind::Secret, &key.namespace, secret);
-            (configs.watch(&secret), hosts.clone())
-        });
-        let task = tokio::spawn(keep(
-            key.clone(),
-            secrets.collect(),
-            certificates,
-            Some(loading),
-        ));
-        Self { wanted, key, task }
-    }
-
-    /// Stops, and forgets the certificates.
-    pub(super) async fn end(mut self, certificates: &Certificates) {
-        self.task.abort();
-        // Wait for the task, which may be setting certificates. Its cancellation is not an error.
-        let _ = (&mut self.task).await;
-        certificates.set((&self.key.namespace, &self.key.name), Vec::new());
-    }
-}
-
-impl Drop for SecretWatch {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-/// Drops `loading` after the first attempt.
-async fn keep(
-    key: ObjectKey,
-    secrets: Vec<(Arc<Watched>, Vec<String>)>,
+/// Keeps the gateway's certificates current.
+pub(super) struct CertificateSync {
+    configs: Arc<Configs>,
     certificates: Arc<Certificates>,
-    mut loading: Option<TaskTrackerToken>,
-) {
-    let mut changes: Vec<_> = secrets.iter().map(|(secret, _)| secret.changes()).collect();
-    loop {
-        let mut found = Vec::new();
-        let mut all = true;
-        for (secret, hosts) in &secrets {
-            match secret.get().await {
-                Ok(Some(data)) => found.push((data, hosts)),
-                Ok(None) => {
-                    tracing::warn!(ingress = %key, secret = %secret.key, "a certificate's Secret does not exist");
-                }
-                Err(error) => {
-                    tracing::warn!(ingress = %key, %error, "cannot fetch a certificate; retrying");
-                    all = false;
-                }
-            }
+    secrets: AHashMap<ConfigKey, Source>,
+    /// Those that have not been read yet.
+    unread: AHashSet<ConfigKey>,
+}
+
+impl CertificateSync {
+    pub(super) fn new(configs: Arc<Configs>, certificates: Arc<Certificates>) -> Self {
+        Self {
+            configs,
+            certificates,
+            secrets: AHashMap::new(),
+            unread: AHashSet::new(),
         }
-        let pairs = found.iter().map(|(data, hosts)| {
-            let part = |name: &str| data.get(name).map_or(&[] as &[u8], |bytes| &bytes[..]);
-            ((*hosts).clone(), part("tls.crt"), part("tls.key"))
+    }
+
+    pub(super) fn is_loaded(&self) -> bool {
+        self.unread.is_empty()
+    }
+
+    /// Applies the change of an Ingress. A certificate that both versions have is served throughout.
+    pub(super) fn replace(
+        &mut self,
+        key: &ObjectKey,
+        old: Option<&Ingress>,
+        new: Option<&Ingress>,
+    ) {
+        let secret = |name: &str| ConfigKey {
+            kind: ConfigKind::Secret,
+            namespace: key.namespace.clone(),
+            name: name.into(),
+        };
+        let Some(latest) = new.or(old) else { return };
+        let (entries, mut slots) = (new.map(wanted).unwrap_or_default(), Vec::new());
+        for (name, hosts) in &entries {
+            let slot = self.acquire(&secret(name));
+            slots.extend(hosts.iter().map(|host| (host.as_str(), slot.clone())));
+        }
+        self.certificates.claim(
+            Precedence::of(latest),
+            new.map(claimed_hosts).unwrap_or_default(),
+            slots,
+        );
+        for (name, _) in old.map(wanted).unwrap_or_default() {
+            self.release(&secret(&name));
+        }
+    }
+
+    fn acquire(&mut self, key: &ConfigKey) -> CertificateSlot {
+        let (watched, slot) = (self.configs.watch(key), CertificateSlot::default());
+        if let Some(source) = self.secrets.get_mut(key) {
+            source.users += 1;
+            return source.slot.clone();
+        }
+        self.secrets.insert(
+            key.clone(),
+            Source {
+                watched,
+                slot: slot.clone(),
+                users: 1,
+            },
+        );
+        self.unread.insert(key.clone());
+        self.load(key);
+        slot
+    }
+
+    fn release(&mut self, key: &ConfigKey) {
+        let Some(source) = self.secrets.get_mut(key) else {
+            return;
+        };
+        source.users -= 1;
+        if source.users == 0 {
+            self.secrets.remove(key);
+            self.unread.remove(key);
+        }
+    }
+
+    /// Applies the change of an object.
+    pub(super) fn load(&mut self, key: &ConfigKey) {
+        let Some(source) = self.secrets.get(key) else {
+            return;
+        };
+        let Some(found) = source.watched.last_known() else {
+            return;
+        };
+        self.unread.remove(key);
+        let pem = found.as_ref().map(|data| {
+            let part = |name| data.get(name).map_or(&[][..], |bytes| &bytes[..]);
+            (part("tls.crt"), part("tls.key"))
         });
-        for error in certificates.set((&key.namespace, &key.name), pairs.collect()) {
-            tracing::warn!(ingress = %key, %error, "a certificate cannot be used");
-        }
-        drop((found, loading.take()));
-        let next = select_all(changes.iter_mut().map(|changes| Box::pin(changes.next())));
-        if all {
-            if next.await.0.is_none() {
-                return;
-            }
-        } else {
-            // Check again after a change or a timeout.
-            let _ = tokio::time::timeout(AGAIN, next).await;
+        if let Err(error) = source.slot.set(pem) {
+            tracing::warn!(secret = %key, %error, "a certificate cannot be used");
+        } else if found.is_none() && self.unread.len() < LOGGED_MAX {
+            tracing::warn!(secret = %key, "a certificate's Secret does not exist");
         }
     }
 }

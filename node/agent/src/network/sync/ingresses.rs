@@ -1,8 +1,9 @@
 //! The Ingresses whose class the gateway serves.
 
-use super::certificates;
+use super::certificates::CertificateSync;
 use crate::configs::Configs;
 use crate::informers::Informers;
+use euston_api::gateway::Reservations;
 use euston_api::ingress;
 use euston_client::{ChangeBatch, Informer, ObjectKey};
 use euston_network::{Certificates, Routes};
@@ -10,22 +11,19 @@ use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::coop::consume_budget;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 /// How long the first certificates may delay all connections.
 const CERTIFICATES_MAX: Duration = Duration::from_secs(2);
 
 struct IngressSync {
-    configs: Arc<Configs>,
     ingresses: Informer<Ingress>,
     classes: Informer<IngressClass>,
     routes: Arc<Routes>,
     certificates: Arc<Certificates>,
-    /// Those that have certificates.
-    encrypted: HashMap<ObjectKey, certificates::SecretWatch>,
-    /// Counts those whose Secrets are being fetched.
-    loading: TaskTracker,
+    secrets: CertificateSync,
+    served: HashMap<ObjectKey, Arc<Ingress>>,
 }
 
 /// Follows them until the informers stop. Cancels `loaded` once the gateway has the first routes and certificates.
@@ -42,79 +40,97 @@ pub(super) async fn follow(
     }
     let (classes, ingresses) = (informers.classes, informers.ingresses);
     let (mut changed, mut reclassed) = (ingresses.subscribe(), classes.subscribe());
+    let renewed = configs.subscribe();
     let mut sync = IngressSync {
-        configs,
         ingresses,
         classes,
         routes,
+        secrets: CertificateSync::new(configs, certificates.clone()),
         certificates,
-        encrypted: HashMap::new(),
-        loading: TaskTracker::new(),
+        served: HashMap::new(),
     };
-    for ingress in sync.ingresses.list() {
-        sync.take(ObjectKey::of(&ingress.metadata)).await;
-    }
+    sync.take_all().await;
     sync.routes.set_loading(false);
-    sync.loading.close();
-    let _ = tokio::time::timeout(CERTIFICATES_MAX, sync.loading.wait()).await;
-    loaded.cancel();
+    let deadline = tokio::time::Instant::now() + CERTIFICATES_MAX;
     loop {
+        if sync.secrets.is_loaded() {
+            loaded.cancel();
+        }
         let batch = tokio::select! {
             batch = changed.next() => batch,
             // Classes rarely change, so recheck all Ingresses instead of keeping an index.
             batch = reclassed.next() => batch.map(|_| ChangeBatch::Relist),
+            secrets = renewed.next() => {
+                for key in secrets {
+                    sync.secrets.load(&key);
+                    consume_budget().await;
+                }
+                continue;
+            }
+            () = tokio::time::sleep_until(deadline), if !loaded.is_cancelled() => {
+                loaded.cancel();
+                continue;
+            }
         };
         match batch {
             None => return,
-            Some(ChangeBatch::Keys(keys)) => {
-                for key in keys {
-                    sync.take(key).await;
-                }
-            }
-            Some(ChangeBatch::Relist) => {
-                let known = sync.encrypted.keys().cloned();
-                let mut keys: Vec<ObjectKey> = known.collect();
-                let there = sync.ingresses.list();
-                keys.extend(there.iter().map(|ingress| ObjectKey::of(&ingress.metadata)));
-                for key in keys {
-                    sync.take(key).await;
-                }
-            }
+            Some(ChangeBatch::Keys(keys)) => sync.take_each(keys).await,
+            Some(ChangeBatch::Relist) => sync.take_all().await,
         }
     }
 }
 
 impl IngressSync {
+    async fn take_all(&mut self) {
+        let reservations = Arc::new(Reservations::of(
+            self.classes.list().iter().map(|class| &**class),
+        ));
+        self.routes.reserve(reservations.clone());
+        self.certificates.reserve(reservations);
+        let mut keys: Vec<_> = self.served.keys().cloned().collect();
+        keys.extend(
+            self.ingresses
+                .list()
+                .iter()
+                .map(|ingress| ObjectKey::of(&ingress.metadata)),
+        );
+        self.take_each(keys).await;
+    }
+
+    async fn take_each(&mut self, keys: Vec<ObjectKey>) {
+        for key in keys {
+            self.take(key);
+            consume_budget().await;
+        }
+    }
+
     /// Updates the gateway for one Ingress.
-    async fn take(&mut self, key: ObjectKey) {
+    fn take(&mut self, key: ObjectKey) {
         let is_ours = |ingress: &Arc<Ingress>| {
             let class = ingress::class_of(ingress);
             let class = class.and_then(|class| self.classes.get("", class));
             class.is_some_and(|class| ingress::is_ours(&class))
         };
-        let ingress = self.ingresses.get_key(&key).filter(is_ours);
-        match &ingress {
-            Some(ingress) => self.routes.apply(ingress),
-            None => self.routes.remove(&key.namespace, &key.name),
+        let (new, old) = (
+            self.ingresses.get_key(&key).filter(is_ours),
+            self.served.remove(&key),
+        );
+        let [before, after] = [&old, &new].map(|one| {
+            let Ingress { metadata, spec, .. } = one.as_deref()?;
+            Some((
+                &metadata.uid,
+                metadata.generation,
+                &metadata.annotations,
+                spec,
+            ))
+        });
+        if before != after {
+            match &new {
+                Some(ingress) => self.routes.apply(ingress),
+                None => self.routes.remove(&key.namespace, &key.name),
+            }
+            self.secrets.replace(&key, old.as_deref(), new.as_deref());
         }
-        let wanted = ingress.map(|ingress| certificates::wanted(&ingress));
-        let wanted = wanted.unwrap_or_default();
-        let following = self.encrypted.get(&key);
-        if following.is_some_and(|following| following.wanted == wanted) {
-            return;
-        }
-        if let Some(old) = self.encrypted.remove(&key) {
-            old.end(&self.certificates).await;
-        }
-        if !wanted.is_empty() {
-            let following = certificates::SecretWatch::begin(
-                &self.configs,
-                key.clone(),
-                wanted,
-                self.certificates.clone(),
-                self.loading.token(),
-            );
-            self.encrypted.insert(key, following);
-        }
+        self.served.extend(new.map(|new| (key, new)));
     }
 }

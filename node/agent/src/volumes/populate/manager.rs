@@ -2,18 +2,20 @@
 //!
 //! One task serves all pods: a task per pod, with its subscriptions and timer, would dominate an idle pod's memory.
 
+use super::tracker::{Claim, Tracker, VolumeKey};
 use super::{Part, VolumeSources, write, write_now};
-use crate::configs::Watched;
+use crate::configs::{Subscription, Watched};
 use crate::pod::Now;
 use crate::pod::bound::BoundPod;
 use crate::volumes;
 use crate::volumes::tokens;
-use ahash::AHashMap;
 use euston_client::{EventRecorder, EventType, reference};
 use euston_runtime::disk::on_disk;
 use euston_sandbox::LazyPopulator;
+use euston_shares::{Pool, Tenant};
 use futures::StreamExt;
 use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::pin::pin;
@@ -24,8 +26,6 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// The delay before writing changed files, which coalesces bursts of changes.
-const REFRESH_PAUSE: Duration = Duration::from_millis(500);
 /// New volumes are checked again within this time, in case a source changed while they were
 /// written. The checks of pods that start together are spread out.
 const SECOND_LOOK: Duration = Duration::from_secs(60);
@@ -46,121 +46,10 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The timeout of an attempt to get a token.
 const WRITE_MAX: Duration = Duration::from_secs(30);
 
-/// An object that volumes are made from.
-trait Source {
-    /// Changes with every update.
-    fn version(&self) -> u64;
-}
-
-impl Source for Arc<Watched> {
-    fn version(&self) -> u64 {
-        self.version.load(Ordering::Relaxed)
-    }
-}
-
-/// A pod's uid, and one group of its volumes.
-type VolumeKey = (Arc<str>, Part);
-
-struct Tracked<S> {
+struct Inputs {
     pod: Arc<BoundPod>,
     ip: IpAddr,
-    sources: Box<[S]>,
-    /// The combined version of the sources at the last check.
-    seen: u64,
-    /// When the volumes are next written; `None` during a write.
-    due: Option<Instant>,
-    /// Why they have not been written yet, if so; empty before the first attempt.
-    missing: Option<Arc<str>>,
-}
-
-/// The state of volumes that a caller needs now.
-#[derive(Debug, PartialEq, Eq)]
-enum Claim {
-    Written,
-    /// The caller must write them.
-    Acquired,
-    /// Another task is writing them.
-    InProgress,
-    /// Another task's attempt failed.
-    Failed(Arc<str>),
-    /// Their pod has ended.
-    Gone,
-}
-
-impl<S: Source> Tracked<S> {
-    fn version(&self) -> u64 {
-        let versions = self.sources.iter().map(Source::version);
-        versions.fold(0, u64::wrapping_add)
-    }
-}
-
-struct Tracker<S>(AHashMap<VolumeKey, Tracked<S>>);
-
-impl<S: Source> Tracker<S> {
-    /// The volumes to write now, and when to check again.
-    fn take_due(&mut self, now: Instant) -> (Vec<VolumeKey>, Instant) {
-        let (mut work, mut next) = (Vec::new(), now + LOOK_EVERY);
-        for (key, tracked) in &mut self.0 {
-            let version = tracked.version();
-            let Some(due) = &mut tracked.due else {
-                continue;
-            };
-            if version != tracked.seen {
-                tracked.seen = version;
-                *due = (now + REFRESH_PAUSE).min(*due);
-            }
-            if *due <= now {
-                tracked.due = None;
-                work.push(key.clone());
-            } else {
-                next = next.min(*due);
-            }
-        }
-        (work, next)
-    }
-
-    /// Makes all token volumes due, because their validity depends on the clock.
-    fn clock_was_set(&mut self, now: Instant) {
-        let tokens = self.0.iter_mut().filter(|(key, _)| key.1 == Part::Tokens);
-        for due in tokens.filter_map(|(_, tracked)| tracked.due.as_mut()) {
-            *due = now;
-        }
-    }
-
-    /// Claims volumes that are needed now. `waited` is whether the caller has waited for another
-    /// task's attempt.
-    fn claim(&mut self, key: &VolumeKey, waited: bool) -> Claim {
-        let Some(tracked) = self.0.get_mut(key) else {
-            return Claim::Gone;
-        };
-        match (&tracked.missing, tracked.due) {
-            (None, _) => Claim::Written,
-            (Some(_), None) => Claim::InProgress,
-            (Some(why), Some(_)) if waited && !why.is_empty() => Claim::Failed(why.clone()),
-            (Some(_), Some(_)) => {
-                tracked.due = None;
-                Claim::Acquired
-            }
-        }
-    }
-
-    /// Records the result of a write, and schedules the next for `again`. Returns whether a source
-    /// changed meanwhile; `None` if the volumes are no longer tracked.
-    fn written(
-        &mut self,
-        key: &VolumeKey,
-        outcome: Result<(), &str>,
-        again: Instant,
-    ) -> Option<bool> {
-        let tracked = self.0.get_mut(key)?;
-        tracked.due = Some(again);
-        match outcome {
-            Ok(()) => tracked.missing = None,
-            // Existing files stay valid for a while.
-            Err(why) => tracked.missing = tracked.missing.take().map(|_| why.into()),
-        }
-        Some(tracked.version() != tracked.seen)
-    }
+    _watches: Box<[Arc<Watched>]>,
 }
 
 /// The volumes of a node that are kept current.
@@ -168,7 +57,9 @@ pub(crate) struct VolumeManager {
     pub(crate) sources: VolumeSources,
     events: EventRecorder,
     shutdown: CancellationToken,
-    tracker: Mutex<Tracker<Arc<Watched>>>,
+    tracker: Mutex<Tracker<Inputs>>,
+    changes: Arc<Subscription>,
+    rescheduled: Notify,
     /// Notified after each write attempt.
     tried: Notify,
     /// Those that containers have started without, each once.
@@ -183,10 +74,12 @@ impl VolumeManager {
         shutdown: CancellationToken,
     ) -> Self {
         Self {
+            changes: sources.configs.subscribe(),
+            rescheduled: Notify::new(),
             sources,
             events,
             shutdown,
-            tracker: Mutex::new(Tracker(AHashMap::new())),
+            tracker: Mutex::new(Tracker::new()),
             tried: Notify::new(),
             later: Mutex::default(),
             begun: Notify::new(),
@@ -205,7 +98,8 @@ impl VolumeManager {
         written: bool,
     ) -> bool {
         let key = (uid.clone(), part);
-        if self.tracker.lock().0.contains_key(&key) {
+        let mut tracker = self.tracker.lock();
+        if tracker.get(&key).is_some() {
             return true;
         }
         let generated = part.of(pod.spec()).into_iter().filter(|volume| {
@@ -219,17 +113,17 @@ impl VolumeManager {
             return false;
         }
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-        let keys = volumes::needs(namespace, generated).into_iter();
-        let mut tracked = Tracked {
+        let sources = volumes::needs(namespace, generated);
+        let inputs = Inputs {
             pod: pod.clone(),
             ip,
-            sources: keys.map(|key| self.sources.configs.watch(&key)).collect(),
-            seen: 0,
-            due: Some(Instant::now() + SECOND_LOOK.mul_f64(rand::random())),
-            missing: (!written).then(Arc::default),
+            _watches: sources
+                .iter()
+                .map(|key| self.sources.configs.watch(key))
+                .collect(),
         };
-        tracked.seen = tracked.version();
-        self.tracker.lock().0.entry(key).or_insert(tracked);
+        let due = Instant::now() + SECOND_LOOK.mul_f64(rand::random());
+        tracker.insert(&key, inputs, sources, written, due);
         true
     }
 
@@ -259,13 +153,13 @@ impl VolumeManager {
     pub(crate) fn update(&self, uid: &Arc<str>, pod: &Arc<BoundPod>) {
         let mut tracker = self.tracker.lock();
         for part in Part::ALL {
-            if let Some(tracked) = tracker.0.get_mut(&(uid.clone(), part))
-                && !tracked.pod.is_alike(pod)
+            let key = (uid.clone(), part);
+            if let Some((inputs, _)) = tracker.get(&key)
+                && !inputs.pod.is_alike(pod)
             {
-                tracked.pod = pod.clone();
-                // As if one of its sources had changed.
-                tracked.seen = tracked.seen.wrapping_sub(1);
-                self.sources.configs.changed.notify_one();
+                inputs.pod = pod.clone();
+                tracker.changed(&key, Instant::now());
+                self.rescheduled.notify_one();
             }
         }
     }
@@ -274,7 +168,7 @@ impl VolumeManager {
     pub(crate) fn forget(&self, uid: &Arc<str>) {
         let mut tracker = self.tracker.lock();
         for part in Part::ALL {
-            tracker.0.remove(&(uid.clone(), part));
+            tracker.remove(&(uid.clone(), part));
         }
         drop(tracker);
         // Wake the tasks that wait for this pod's volumes.
@@ -303,6 +197,8 @@ pub(crate) async fn run(manager: Arc<VolumeManager>) {
         }
     };
     let upkeep = async {
+        let slots = Pool::new(AT_ONCE);
+        let mut writes = FuturesUnordered::new();
         let mut clock = lead(manager.sources.clock.now());
         loop {
             let (work, next) = {
@@ -318,13 +214,16 @@ pub(crate) async fn run(manager: Arc<VolumeManager>) {
                 }
                 tracker.take_due(now)
             };
-            let writes = futures::stream::iter(work);
-            let manager = &manager;
-            let write = |key| async move { drop(write_tracked(manager, &key).await) };
-            writes.for_each_concurrent(AT_ONCE, write).await;
+            writes.extend(work.into_iter().map(|key| refresh(&manager, &slots, key)));
+            let wait = next.map_or(LOOK_EVERY, |next| (next - Instant::now()).min(LOOK_EVERY));
             tokio::select! {
-                () = manager.sources.configs.changed.notified() => {}
-                () = tokio::time::sleep_until(next.into()) => {}
+                changed = manager.changes.next() => {
+                    let (mut tracker, now) = (manager.tracker.lock(), Instant::now());
+                    changed.iter().for_each(|source| tracker.source_changed(source, now));
+                }
+                Some(()) = writes.next() => {}
+                () = manager.rescheduled.notified() => {}
+                () = tokio::time::sleep(wait) => {}
             }
         }
     };
@@ -332,13 +231,26 @@ pub(crate) async fn run(manager: Arc<VolumeManager>) {
     manager.shutdown.run_until_cancelled(work).await;
 }
 
+/// Writes due volumes when their namespace has its turn.
+async fn refresh(manager: &VolumeManager, slots: &Pool, key: VolumeKey) {
+    let namespace = manager
+        .tracker
+        .lock()
+        .get(&key)
+        .and_then(|(inputs, _)| inputs.pod.metadata.namespace.clone());
+    let _slot = slots
+        .acquire(&Tenant::namespace(namespace.unwrap_or_default()), 1)
+        .await;
+    drop(Box::pin(write_tracked(manager, &key)).await);
+}
+
 /// Writes volumes for the first time, or again. An object that is gone leaves the files as they are, as the kubelet does.
 async fn write_tracked(manager: &VolumeManager, key: &VolumeKey) -> Result<(), String> {
-    let tracked = {
-        let tracker = manager.tracker.lock();
-        let tracked = tracker.0.get(key);
-        tracked.map(|tracked| (tracked.pod.clone(), tracked.ip, tracked.missing.is_some()))
-    };
+    let tracked = manager
+        .tracker
+        .lock()
+        .get(key)
+        .map(|(inputs, first)| (inputs.pod.clone(), inputs.ip, first));
     let Some((pod, ip, first)) = tracked else {
         return Err("the pod has terminated".to_owned());
     };
@@ -371,15 +283,14 @@ async fn write_tracked(manager: &VolumeManager, key: &VolumeKey) -> Result<(), S
     };
     let outcome = written.as_ref().map(|_| ()).map_err(String::as_str);
     let again = Instant::now() + due;
-    let changed = manager.tracker.lock().written(key, outcome, again);
+    let is_tracked = manager.tracker.lock().written(key, outcome, again);
     manager.tried.notify_waiters();
-    match changed {
-        Some(true) => manager.sources.configs.changed.notify_one(),
-        Some(false) => {}
+    match is_tracked {
+        true => manager.rescheduled.notify_one(),
         // The pod has terminated, and this write may have recreated its directory, so remove it
         // again. Nothing is removed at shutdown.
-        None if manager.shutdown.is_cancelled() => {}
-        None => drop(on_disk(move || volumes::release_pod(&dir, u64::MAX)).await),
+        false if manager.shutdown.is_cancelled() => {}
+        false => drop(on_disk(move || volumes::release_pod(&dir, u64::MAX)).await),
     }
     written.map(|_| ())
 }
@@ -438,94 +349,5 @@ impl LazyPopulator for DeferredTokens {
             }
             outcome
         }))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-    use std::sync::atomic::AtomicU64;
-
-    impl Source for Arc<AtomicU64> {
-        fn version(&self) -> u64 {
-            self.load(Ordering::Relaxed)
-        }
-    }
-
-    #[test]
-    fn volumes_are_written_when_they_are_due_and_soon_after_a_change() {
-        let source = Arc::new(AtomicU64::new(7));
-        let pod: BoundPod = serde_json::from_value(json!({"metadata": {}})).unwrap();
-        let began = Instant::now();
-        let at = |ms: u64| began + Duration::from_millis(ms);
-        let tracked = Tracked {
-            pod: Arc::new(pod),
-            ip: [10, 0, 0, 1].into(),
-            sources: [source.clone()].into(),
-            seen: 7,
-            due: Some(at(10_000)),
-            missing: None,
-        };
-        let key: VolumeKey = ("u1".into(), Part::Others);
-        let mut tracker = Tracker([(key.clone(), tracked)].into_iter().collect());
-        let change = || source.fetch_add(1, Ordering::Relaxed);
-        let check = |tracker: &mut Tracker<Arc<AtomicU64>>, now: u64, works: bool, next: u64| {
-            let (work, then) = tracker.take_due(at(now));
-            assert_eq!((!work.is_empty(), then), (works, at(next)), "at {now} ms");
-        };
-        check(&mut tracker, 0, false, 10_000);
-        change();
-        check(&mut tracker, 1_000, false, 1_500);
-        // Further changes in a burst do not postpone the write.
-        change();
-        check(&mut tracker, 1_400, false, 1_500);
-        check(&mut tracker, 1_500, true, 61_500);
-        // No concurrent writes, and a change during a write is not lost.
-        change();
-        check(&mut tracker, 1_600, false, 61_600);
-        assert_eq!(tracker.written(&key, Ok(()), at(90_000)), Some(true));
-        check(&mut tracker, 2_000, false, 2_500);
-        check(&mut tracker, 2_500, true, 62_500);
-        assert_eq!(tracker.written(&key, Ok(()), at(90_000)), Some(false));
-        check(&mut tracker, 3_000, false, 63_000);
-        check(&mut tracker, 63_000, false, 90_000);
-        check(&mut tracker, 90_000, true, 150_000);
-        tracker.0.clear();
-        assert_eq!(tracker.written(&key, Ok(()), at(99_000)), None);
-    }
-
-    #[test]
-    fn one_writes_volumes_for_all_who_wait_for_them() {
-        let pod: BoundPod = serde_json::from_value(json!({"metadata": {}})).unwrap();
-        let now = Instant::now();
-        let tracked = Tracked::<Arc<AtomicU64>> {
-            pod: Arc::new(pod),
-            ip: [10, 0, 0, 1].into(),
-            sources: Box::default(),
-            seen: 0,
-            due: Some(now),
-            missing: Some(Arc::default()),
-        };
-        let key: VolumeKey = ("u1".into(), Part::Tokens);
-        let mut tracker = Tracker([(key.clone(), tracked)].into_iter().collect());
-        assert_eq!(tracker.claim(&key, false), Claim::Acquired);
-        assert_eq!(tracker.claim(&key, false), Claim::InProgress);
-        assert!(tracker.take_due(now).0.is_empty(), "a write is in progress");
-        tracker.written(&key, Err("no server"), now);
-        // A later caller tries again.
-        assert_eq!(tracker.claim(&key, true), Claim::Failed("no server".into()));
-        assert_eq!(tracker.claim(&key, false), Claim::Acquired);
-        tracker.written(&key, Ok(()), now);
-        assert_eq!(tracker.claim(&key, true), Claim::Written);
-        // A failed update leaves the old files usable.
-        tracker.written(&key, Err("no server"), now + 2 * LOOK_EVERY);
-        assert_eq!(tracker.claim(&key, false), Claim::Written);
-        // A clock change may have made the token expire.
-        assert!(tracker.take_due(now + LOOK_EVERY).0.is_empty());
-        tracker.clock_was_set(now);
-        assert_eq!(tracker.take_due(now).0, std::slice::from_ref(&key));
-        tracker.0.clear();
-        assert_eq!(tracker.claim(&key, false), Claim::Gone);
     }
 }

@@ -5,6 +5,7 @@
 //! and for HTTP containers shortly after the start or on the first request.
 
 mod manager;
+mod tracker;
 
 pub(crate) use manager::{DeferredTokens, VolumeManager, run};
 
@@ -36,7 +37,7 @@ const ARRIVAL_PAUSE: Duration = Duration::from_millis(100);
 const UNCOUNTED_BYTES_MAX: u64 = 64 << 10;
 
 /// Volumes of a pod that are written together.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Part {
     /// Those with a token, for a container that opens files.
     Tokens,
@@ -155,8 +156,8 @@ async fn write_now(
     }
     let keys = volumes::needs(namespace(pod), list.iter().copied());
     let found = try_join_all(keys.into_iter().map(|key| async move {
-        let watched = from.configs.watch(&key);
-        Ok::<_, String>((key, watched.get().await?))
+        let found = from.configs.cached(&key).await?;
+        Ok::<_, String>((key, found))
     }))
     .await?;
     let sources: Sources = found.into_iter().collect();
