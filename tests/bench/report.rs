@@ -295,6 +295,10 @@ fn show_rows(out: &mut Table, rows: &[Row]) {
     for Row { name, figure } in rows {
         figure.row(out, name, |out, figure| match figure {
             Figure::Load(load) => out.row(name, load_line(load).trim_start()),
+            Figure::Latency(latency) if latency.failures > 0 => {
+                let (times, failures) = (show_latency(latency), latency.failures);
+                out.row(name, &format!("{times}  {failures} failed"));
+            }
             Figure::Latency(latency) => out.row(name, &show_latency(latency)),
             Figure::Amount { value, unit } => out.row(name, &format!("{value:.1} {unit}")),
         });

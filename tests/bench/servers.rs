@@ -91,6 +91,7 @@ impl Servers {
             let mut command = command(at, &data, "agent", agent.name(), agent.address());
             command.args(["--agent-port", &free_port()?.to_string()]);
             command.args(["--ingress-http=off", "--ingress-https=off"]);
+            command.args(["--eviction-hard", "nodefs.available<100Mi"]);
             command
                 .args(["--server", &urls.join(","), "--token"])
                 .arg(tokens.join("agent"));
