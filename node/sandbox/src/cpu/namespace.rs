@@ -8,6 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
+/// A namespace's light containers stay light until together they use this many times what one of them may.
+const LIGHT_FACTOR: u32 = 4;
+
 /// The namespaces that have containers on this node.
 #[derive(Debug)]
 pub(crate) struct Namespaces {
@@ -79,7 +82,11 @@ impl Namespace {
         if self.has_neighbours() != sample.is_contended {
             self.has_neighbours.store(sample.is_contended, Relaxed);
         }
-        match own == Class::Light && (sample.is_contended || self.light.class() != Class::Light) {
+        let is_light = self.light.class() == Class::Light;
+        if is_light {
+            sample.used /= LIGHT_FACTOR;
+        }
+        match own == Class::Light && (sample.is_contended || !is_light) {
             true => self.light.record(now, sample),
             false => own,
         }
