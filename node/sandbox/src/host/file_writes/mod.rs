@@ -119,11 +119,11 @@ async fn check_size(file: Option<Target>, size: u64) -> io::Result<()> {
 }
 
 /// Checks that a file may be renamed or linked from one directory to another.
-fn check_move(from: Option<&Target>, to: Option<&Target>) -> io::Result<()> {
+fn check_move<E>(from: Option<&Target>, to: Option<&Target>, cross_device: E) -> Result<(), E> {
     let boundary = |dir: Option<&Target>| dir?.space.boundary();
     match boundary(from) == boundary(to) {
         true => Ok(()),
-        false => Err(rustix::io::Errno::XDEV.into()),
+        false => Err(cross_device),
     }
 }
 

@@ -229,7 +229,11 @@ pub(crate) fn link(linker: &mut Linker<ModuleGuest>) -> wasmtime::Result<()> {
                        new: i32,
                        new_len: i32| {
         let [from, to] = [from, to].map(|fd| guest.descriptors.get(fd));
-        let allowed = check_move(from.as_ref(), to.as_ref());
+        let allowed = check_move(
+            from.as_ref(),
+            to.as_ref(),
+            io::Error::from(io::ErrorKind::CrossesDevices),
+        );
         allowed.and(reserve_entry(to, &path(memory, new, new_len)).await)
     });
     guard!(path_rename, |guest,
@@ -241,7 +245,11 @@ pub(crate) fn link(linker: &mut Linker<ModuleGuest>) -> wasmtime::Result<()> {
                          new: i32,
                          new_len: i32| {
         let [from, to] = [from, to].map(|fd| guest.descriptors.get(fd));
-        check_move(from.as_ref(), to.as_ref())
+        check_move(
+            from.as_ref(),
+            to.as_ref(),
+            io::Error::from(io::ErrorKind::CrossesDevices),
+        )
     });
     define!(path_open, |guest,
                         memory,

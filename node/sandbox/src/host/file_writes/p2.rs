@@ -2,10 +2,12 @@
 
 use super::{Handle, Target, check_move, check_size, reserve_entry};
 use crate::state::Guest;
+use crate::{LogLevel, Output};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::io;
+use std::sync::Arc;
 use wasmtime::component::{LinkerInstance, Resource};
 use wasmtime_wasi::p2::bindings::filesystem::types::{
     DescriptorFlags, ErrorCode, HostDescriptor, OpenFlags, PathFlags,
@@ -64,7 +66,11 @@ pub(crate) fn link(types: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()
                         old: String,
                         to: Handle,
                         new: String| async {
-        check_move(guest.target(&from).as_ref(), guest.target(&to).as_ref())?;
+        check_move(
+            guest.target(&from).as_ref(),
+            guest.target(&to).as_ref(),
+            ErrorCode::CrossDevice,
+        )?;
         let _reserved = reserve_entry(guest.target(&to), &new).await?;
         guest.file_view().link_at(from, lookup, old, to, new).await
     });
@@ -73,7 +79,11 @@ pub(crate) fn link(types: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()
                           old: String,
                           to: Handle,
                           new: String| async {
-        check_move(guest.target(&from).as_ref(), guest.target(&to).as_ref())?;
+        check_move(
+            guest.target(&from).as_ref(),
+            guest.target(&to).as_ref(),
+            ErrorCode::CrossDevice,
+        )?;
         guest.file_view().rename_at(from, old, to, new).await
     });
     define!("set-size", |guest, file: Handle, size: u64| async {
@@ -131,6 +141,7 @@ fn stream(
         (Some(target), _) => {
             let state = State::Ready;
             let stream: DynOutputStream = Box::new(FileStream {
+                output: guest.services.output.clone(),
                 target,
                 offset,
                 state,
@@ -147,6 +158,7 @@ struct FileStream {
     /// Of the next write; `None` appends.
     offset: Option<u64>,
     state: State,
+    output: Arc<dyn Output>,
 }
 
 enum State {
@@ -158,6 +170,17 @@ enum State {
 
 impl FileStream {
     fn end_write(&mut self, result: io::Result<()>) {
+        // wasi-libc does not ask for the error's code, and reports `EIO`.
+        if result
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
+        {
+            self.output.log(
+                LogLevel::Warn,
+                "filesystem",
+                "a write failed: No space left on device",
+            );
+        }
         self.state = result.map_or_else(|error| State::Failed(Some(error)), |()| State::Ready);
     }
 }

@@ -80,7 +80,11 @@ pub(crate) fn link(types: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()
                         old: String,
                         to: Handle,
                         new: String| async {
-        check_move(target(store, &from).as_ref(), target(store, &to).as_ref())?;
+        check_move(
+            target(store, &from).as_ref(),
+            target(store, &to).as_ref(),
+            ErrorCode::CrossDevice,
+        )?;
         let _reserved = reserve_entry(target(store, &to), &new).await?;
         WasiFilesystem::link_at(store, from, lookup, old, to, new).await
     });
@@ -89,7 +93,11 @@ pub(crate) fn link(types: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()
                           old: String,
                           to: Handle,
                           new: String| async {
-        check_move(target(store, &from).as_ref(), target(store, &to).as_ref())?;
+        check_move(
+            target(store, &from).as_ref(),
+            target(store, &to).as_ref(),
+            ErrorCode::CrossDevice,
+        )?;
         WasiFilesystem::rename_at(store, from, old, to, new).await
     });
     define!("set-size", |store, file: Handle, size: u64| async {
