@@ -23,6 +23,7 @@ from bank import Bank
 from cluster import Cluster, Failure, Machine
 from event_load import Events
 from fencing import Fencing
+from greedy import Greedy
 from load import Load, remove_from_rotation
 from network import DROP, isolate
 from runbooks import Runbooks
@@ -139,9 +140,11 @@ def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[st
     cluster = Cluster(binary, directory, cloud=True)
     applications = deploy(cluster)
     bank, events = Bank(cluster), Events(cluster)
+    greedy = Greedy(cluster)
     dice = random.Random(seed)
     faults, fencing, load = Faults(cluster, binary, dice), Fencing(directory), Load(cluster)
     rounds = faults.all() | Runbooks(cluster, load, applications[0], bank, events, dice).all()
+    rounds["greedy"] = greedy.round
     kinds = only or list(rounds)
     totals: dict[str, Counter[str]] = defaultdict(Counter)
     pods = cluster.pods()
@@ -183,6 +186,7 @@ def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[st
     print(f"No row was lost: {({application.name: application.rows for application in applications})}")
     print(f"The bank is consistent, and has all {bank.transfers()} acknowledged transfers; its responses: {dict(bank.responses)}")
     print(f"All {delivered} accepted events were delivered; duplicates: {events.duplicates()}; responses: {dict(events.responses)}")
+    print(greedy.summary())
     print(f"None of {instances} StatefulSet pods ran beside its replacement.")
 
 
