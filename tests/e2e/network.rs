@@ -1,6 +1,8 @@
 //! Two nodes, seen from outside: Ingresses on both, policies on every path, and a Deployment that
 //! scales to zero.
 
+mod teams;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 
