@@ -9,6 +9,7 @@ mod comeback;
 mod compat;
 mod convergence;
 mod databases;
+mod disk;
 mod encryption;
 mod event_routes;
 mod events;

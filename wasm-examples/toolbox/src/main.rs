@@ -20,7 +20,8 @@ fn main() {
 }
 
 const TOOLS: &[&str] = &[
-    "cat", "echo", "warn", "exit", "fill", "sleep", "env", "put", "write", "rm", "tty",
+    "cat", "echo", "warn", "exit", "fill", "sleep", "env", "put", "write", "rm", "mv", "grow",
+    "tty",
 ];
 
 fn run(tool: &str, rest: &[&str]) -> io::Result<()> {
@@ -60,6 +61,8 @@ fn run(tool: &str, rest: &[&str]) -> io::Result<()> {
         // Words into a file.
         ("write", [path, words @ ..]) => std::fs::write(path, words.join(" ")),
         ("rm", [path]) => std::fs::remove_file(path),
+        ("mv", [from, to]) => std::fs::rename(from, to),
+        ("grow", [how, path, steps]) => grow(how, path, steps.parse().map_err(io::Error::other)?),
         // Whether standard input and output are terminals.
         ("tty", _) => {
             let (input, output) = (io::stdin().is_terminal(), io::stdout().is_terminal());
@@ -70,6 +73,25 @@ fn run(tool: &str, rest: &[&str]) -> io::Result<()> {
             exit::with(2)
         }
     }
+}
+
+/// Uses disk space in steps of 64 KiB, or of one directory entry.
+fn grow(how: &str, path: &str, steps: u64) -> io::Result<()> {
+    let block = vec![b'x'; 64 << 10];
+    let mut options = std::fs::OpenOptions::new();
+    let mut file = options
+        .create(true)
+        .write(true)
+        .append(how == "append")
+        .open(path)?;
+    (1..=steps).try_for_each(|step| match how {
+        "write" | "append" => file.write_all(&block),
+        "size" => file.set_len(steps * block.len() as u64),
+        "files" => std::fs::File::create(format!("{path}.{step}")).map(drop),
+        "dirs" => std::fs::create_dir(format!("{path}.{step}")),
+        "links" => std::fs::hard_link(path, format!("{path}.{step}")),
+        _ => Err(io::ErrorKind::InvalidInput.into()),
+    })
 }
 
 /// Echoes each line as it arrives, so that an attached client sees it at once.

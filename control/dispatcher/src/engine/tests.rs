@@ -233,6 +233,16 @@ fn a_refused_event_is_not_stored_and_a_full_broker_still_takes_replies() {
 }
 
 #[test]
+fn the_backlog_of_a_namespace_leaves_disk_space_to_others() {
+    let mut world = World::new(u64::MAX, vec![("a", any())]);
+    world.publish(event(1, "t", 20_000)).unwrap();
+    world.engine.free_bytes = 2_000;
+    assert!(world.publish(event(2, "t", 1)).is_err());
+    world.respond_to_all(202);
+    world.publish(event(3, "t", 1)).unwrap();
+}
+
+#[test]
 fn a_loop_of_replies_ends_in_a_dead_letter() {
     let mut world = World::new(u64::MAX, vec![("a", any())]);
     let mut first = event(1, "t", 1);

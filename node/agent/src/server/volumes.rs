@@ -299,3 +299,15 @@ async fn abort(volume: Volume) -> Result<(), Failure> {
     let abort = |volume: Volume| volume.directories.abort_upload(&volume.upload);
     volume.blocking(abort).await
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_transfers_of_a_namespace_leave_some_to_others() {
+        let held: Vec<_> =
+            std::iter::from_fn(|| permit(&Tenant::namespace("greedy")).ok()).collect();
+        assert!(held.len() > TRANSFERS_MAX / 2 && permit(&Tenant::namespace("quiet")).is_ok());
+    }
+}

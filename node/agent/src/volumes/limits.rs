@@ -283,7 +283,7 @@ mod tests {
         let root = pod.path().join("a/0.root");
         std::fs::create_dir_all(&root).unwrap();
         image_files::ImageFiles::new(image.path().into(), ())
-            .populate(&root, false)
+            .populate(&root, tree::size(image.path()).unwrap().bytes, false)
             .unwrap();
         let spec =
             json!({"containers": [{"name": "a", "resources": {"limits": {STORAGE: "64Ki"}}}]});

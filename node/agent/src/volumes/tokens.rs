@@ -247,4 +247,34 @@ mod tests {
             ]
         );
     }
+
+    #[tokio::test]
+    async fn unanswered_requests_of_a_namespace_leave_turns_to_others() {
+        let server = tower::service_fn(|request: http::Request<kube::client::Body>| async move {
+            if request.uri().path().contains("/greedy/") {
+                std::future::pending::<()>().await;
+            }
+            http::Response::builder()
+                .status(403)
+                .body(kube::client::Body::empty())
+        });
+        let client = kube::Client::new(server, "default");
+        let want = TokenProjection {
+            volume: "v".into(),
+            path: "token".into(),
+            audience: None,
+            seconds: 600,
+        };
+        let ask = async |namespace: &str| {
+            let mut pod = Pod::default();
+            pod.metadata.namespace = Some(namespace.to_owned());
+            request(&client, &pod, &PodSpec::default(), &want).await
+        };
+        let namespaces = std::iter::repeat_n("greedy", 2 * ASKED_AT_ONCE).chain(["quiet"]);
+        let first = futures::future::select_all(namespaces.map(|name| Box::pin(ask(name))));
+        let (answer, ..) = tokio::time::timeout(Duration::from_secs(20), first)
+            .await
+            .unwrap();
+        assert!(answer.unwrap_err().contains("quiet/default"));
+    }
 }
