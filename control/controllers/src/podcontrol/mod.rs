@@ -221,7 +221,7 @@ impl PodControl {
         about: &ObjectReference,
         surplus: Vec<Arc<Pod>>,
     ) -> Result<(), (Failure, Error)> {
-        self.delete_within(about, surplus, &|_| None).await
+        self.delete_within(about, surplus, None).await
     }
 
     /// The same with a grace period in seconds that replaces a pod's own.
@@ -229,7 +229,7 @@ impl PodControl {
         &self,
         about: &ObjectReference,
         surplus: Vec<Arc<Pod>>,
-        grace: &(dyn Fn(&Pod) -> Option<u32> + Sync),
+        grace: Option<u32>,
     ) -> Result<(), (Failure, Error)> {
         let namespace = about.namespace.as_deref().unwrap_or_default();
         let api: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
@@ -244,7 +244,7 @@ impl PodControl {
                 resource_version: None,
             };
             let mut params = DeleteParams::default().preconditions(preconditions);
-            params.grace_period_seconds = grace(&pod);
+            params.grace_period_seconds = grace;
             match api.delete(name, &params).await {
                 Ok(_) => {
                     let message = messages::deleted(about, name);

@@ -4,7 +4,6 @@ use crate::deployment::DESIRED_REPLICAS;
 use euston_api::scaling::SCALE_TO_ZERO;
 use euston_knative::template::REQUEST_TIMEOUT;
 use k8s_openapi::api::apps::v1::ReplicaSet;
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 /// The API's default. Any other grace period was chosen, and is kept.
@@ -15,8 +14,10 @@ const TIMEOUT_MAX: u32 = 86_400;
 /// A pod still gets requests while Services learn of its deletion.
 const WITHDRAWAL: u32 = 5;
 
-/// The seconds that let the pod's requests finish, or `None` for its own grace period. A pod without requests ends at once.
-pub(super) fn seconds(set: &ReplicaSet, pod: &Pod) -> Option<u32> {
+/// The seconds that let a pod's requests finish, or `None` for its own grace period. A pod without requests ends at once.
+pub(super) fn seconds(set: &ReplicaSet) -> Option<u32> {
+    // Cached pods lack most of their spec.
+    let pod = set.spec.template.as_ref()?;
     let get = |meta: &ObjectMeta, name: &str| meta.annotations.as_ref()?.get(name).cloned();
     // A rollout may wait for the old pods, which one event stream would then hold up.
     let desired = get(&set.metadata, DESIRED_REPLICAS).and_then(|text| text.parse::<i32>().ok());
@@ -24,7 +25,7 @@ pub(super) fn seconds(set: &ReplicaSet, pod: &Pod) -> Option<u32> {
     if desired > set.spec.replicas || own != Some(GRACE_DEFAULT.into()) {
         return None;
     }
-    let timeout = match get(&pod.metadata, REQUEST_TIMEOUT) {
+    let timeout = match get(pod.metadata.as_ref()?, REQUEST_TIMEOUT) {
         Some(text) => text.parse().ok()?,
         None => get(&set.metadata, SCALE_TO_ZERO).map(|_| TIMEOUT_DEFAULT)?,
     };
@@ -47,9 +48,9 @@ mod tests {
             (json!({}), long(), 5, None),
             (json!({}), json!({}), 30, None),
         ] {
-            let set = json!({"metadata": {"annotations": of_set}, "spec": {"replicas": 1, "selector": {}}});
             let pod = json!({"metadata": {"annotations": of_pod}, "spec": {"containers": [], "terminationGracePeriodSeconds": own}});
-            let got = seconds(&from_value(set).unwrap(), &from_value(pod).unwrap());
+            let set = json!({"metadata": {"annotations": of_set}, "spec": {"replicas": 1, "selector": {}, "template": pod}});
+            let got = seconds(&from_value(set).unwrap());
             assert_eq!(got, expect, "{of_set} {of_pod} {own}");
         }
     }

@@ -147,8 +147,8 @@ impl<O: Replicator> Reconcile for Controller<O> {
                 .create(key, &about, plan.create, |_| body.clone())
                 .await
         } else {
-            let grace = |pod: &Pod| grace::seconds(&rs, pod);
-            self.pods.delete_within(&about, plan.delete, &grace).await
+            let grace = grace::seconds(&rs);
+            self.pods.delete_within(&about, plan.delete, grace).await
         };
         let failure = result.as_ref().err().map(|(failure, _)| failure.clone());
         let failure = failure.or(crowded);
