@@ -16,7 +16,7 @@ const WITHDRAWAL: u32 = 5;
 
 /// The seconds that let a pod's requests finish, or `None` for its own grace period. A pod without requests ends at once.
 pub(super) fn seconds(set: &ReplicaSet) -> Option<u32> {
-    // Cached pods lack most of their spec.
+    // Cached pods lack their annotations.
     let pod = set.spec.template.as_ref()?;
     let get = |meta: &ObjectMeta, name: &str| meta.annotations.as_ref()?.get(name).cloned();
     // A rollout may wait for the old pods, which one event stream would then hold up.
