@@ -57,14 +57,13 @@ async fn a_namespace_with_many_objects_delays_no_other_and_released_servers_are_
 #[tokio::test(start_paused = true)]
 async fn the_variables_of_one_namespace_leave_fetches_for_the_others() {
     let configs = released_server();
-    let keys = Vec::from_iter(
-        (0..400)
-            .map(|number| key("greedy", number))
-            .chain([key("quiet", 0)]),
-    );
-    let mut found =
-        futures::future::join_all(keys.iter().map(|key| configs.get(key, Instant::now()))).await;
-    assert!(position(found.pop().unwrap().unwrap()) < 100);
+    let get = async |key| configs.get(&key, Instant::now()).await.unwrap();
+    let greedy = futures::future::join_all((0..400).map(|number| get(key("greedy", number))));
+    let quiet = async {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        get(key("quiet", 0)).await
+    };
+    assert!(position(tokio::join!(greedy, quiet).1) < FETCHES_MAX);
 }
 
 #[tokio::test]
