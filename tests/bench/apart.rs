@@ -59,6 +59,7 @@ fn agent(
     let mut agent = command(at, data, "agent", name, Ipv4Addr::LOCALHOST);
     agent
         .args(["--agent-port", &port.to_string()])
+        .args(["--eviction-hard", "nodefs.available<100Mi"])
         .args(["--server", &format!("https://127.0.0.1:{server_port}")])
         .arg("--token")
         .arg(data.join("server/tokens/agent"));

@@ -96,6 +96,10 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(20..=10_000))]
     sites: u32,
 
+    /// Seconds before `sites` reads the memory; a server keeps earlier versions of objects for some minutes
+    #[arg(long, default_value_t = 5)]
+    sites_idle_seconds: u64,
+
     /// Images that these pods are made from
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100))]
     images: u32,
@@ -373,7 +377,15 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
         report.density = Some(density.into());
     }
     if wants(Part::Sites) {
-        report.sites = Some(Box::pin(sites::measure(&at, args.sites)).await.into());
+        report.sites = Some(
+            Box::pin(sites::measure(
+                &at,
+                args.sites,
+                Duration::from_secs(args.sites_idle_seconds),
+            ))
+            .await
+            .into(),
+        );
     }
     if wants(Part::Cloud) {
         progress("the node autoscaler");
