@@ -186,7 +186,13 @@ impl Database {
         parameters: &[Value],
     ) -> Result<Rows, Error> {
         Error::check_parameter_count(statement.parameter_count(), parameters.len())?;
-        if !self.throttle.lock().proceed() {
+        let result = self.step(statement, parameters);
+        self.throttle.lock().end_statement();
+        result
+    }
+
+    fn step(&self, statement: &mut Statement<'_>, parameters: &[Value]) -> Result<Rows, Error> {
+        if !self.throttle.lock().begin_statement() {
             return Err(Error::Query("interrupted".into()));
         }
         let mut result = self.empty_result();

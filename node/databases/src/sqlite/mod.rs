@@ -13,6 +13,7 @@ pub mod replica;
 mod service;
 mod statements;
 mod threads;
+mod turns;
 mod vfs;
 
 #[doc(hidden)]
