@@ -37,6 +37,8 @@ pub(crate) struct Metered<F> {
     round: Option<Wait>,
     /// CPU time since it last blocked.
     unbroken: Duration,
+    /// When that computation began.
+    resumed: Option<Instant>,
     serves_requests: bool,
     start: Option<StartPermit>,
     inbox: Option<Inbox>,
@@ -78,6 +80,7 @@ impl<F: Future> Metered<F> {
             ticket: None,
             round: None,
             unbroken: Duration::ZERO,
+            resumed: None,
             serves_requests: false,
             start: None,
             inbox: None,
@@ -201,6 +204,9 @@ impl<F: Future> Future for Metered<F> {
         {
             (this.start, this.has_blocked, this.unbroken) = (start, has_others, Duration::ZERO);
         }
+        if this.unbroken.is_zero() {
+            this.resumed = Some(now);
+        }
         let unbroken = this.unbroken + used;
         this.unbroken = unbroken * u32::from(is_interrupted);
         if this.serves_requests
@@ -229,7 +235,11 @@ impl<F: Future> Future for Metered<F> {
             // Request the next turn now instead of at the next poll, so that the scheduler can
             // compare this guest with those that have smaller shares.
             if is_interrupted && account.pause(now).is_none() {
-                this.ticket = turn.again(cx);
+                // With equal turns, paced requests would all end together, and their successors would wait for I/O together.
+                let is_paced = this.has_blocked
+                    && account.starts.defers_much()
+                    && unbroken < account.starts.hold();
+                this.ticket = turn.again(cx, this.resumed.filter(|_| is_paced));
             }
         } else if class == Class::Busy {
             account.charge_round(used);
@@ -251,10 +261,10 @@ struct Turn<'a> {
 
 impl Turn<'_> {
     /// Ends it, and asks for the next one.
-    fn again(&mut self, cx: &Context<'_>) -> Option<Arc<Ticket>> {
+    fn again(&mut self, cx: &Context<'_>, resumed: Option<Instant>) -> Option<Arc<Ticket>> {
         self.over = true;
         let turns = &self.account.lanes.turns;
-        turns.ran(&self.account.share, self.used, Some(cx.waker()))
+        turns.ran(&self.account.share, self.used, Some((cx.waker(), resumed)))
     }
 }
 

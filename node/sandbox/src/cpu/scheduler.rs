@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Waker;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The weight, in millicores, of a container without a CPU request. The kubelet gives such a
 /// container 2 shares of 1024.
@@ -90,6 +90,8 @@ pub(crate) struct Ticket {
     share: Arc<Share>,
     /// Changes only under the lock of [`FairScheduler`].
     state: Mutex<(State, Waker)>,
+    /// For a paced request, when it began to compute. Those finish in that order.
+    resumed: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -139,7 +141,7 @@ impl FairScheduler {
             order.begin(share);
             return None;
         }
-        Some(order.queue(share, waker))
+        Some(order.queue(share, waker, None))
     }
 
     /// Whether a ticket's turn has come. If not, the waker is called when it does.
@@ -150,16 +152,16 @@ impl FairScheduler {
         *state == State::Granted
     }
 
-    /// Ends a turn that took `used`. With `again`, queues the guest for another one.
+    /// Ends a turn that took `used`. With `again`, queues the guest for another one, with its [`Ticket::resumed`].
     pub(crate) fn ran(
         &self,
         share: &Arc<Share>,
         used: Duration,
-        again: Option<&Waker>,
+        again: Option<(&Waker, Option<Instant>)>,
     ) -> Option<Arc<Ticket>> {
         let order = &mut *self.0.lock();
         order.end(share, used);
-        let ticket = again.map(|waker| order.queue(share, waker));
+        let ticket = again.map(|(waker, resumed)| order.queue(share, waker, resumed));
         let next = order.release();
         // A guest that is next again wakes itself.
         if let Some(next) = next
@@ -186,10 +188,16 @@ impl FairScheduler {
 }
 
 impl Order {
-    fn queue(&mut self, share: &Arc<Share>, waker: &Waker) -> Arc<Ticket> {
+    fn queue(
+        &mut self,
+        share: &Arc<Share>,
+        waker: &Waker,
+        resumed: Option<Instant>,
+    ) -> Arc<Ticket> {
         let ticket = Arc::new(Ticket {
             share: Arc::clone(share),
             state: Mutex::new((State::Waiting, waker.clone())),
+            resumed,
         });
         if !self.waiting.contains_key(&share.id) {
             self.first
@@ -231,7 +239,7 @@ impl Order {
                 continue;
             };
             let next = loop {
-                match waiting.pop_front() {
+                match next_ticket(waiting) {
                     Some(ticket) if ticket.state.lock().0 == State::Left => {}
                     next => break next,
                 }
@@ -252,6 +260,16 @@ impl Order {
         self.free += 1;
         None
     }
+}
+
+/// Takes the first ticket. If it is of a paced request, the one that resumed first gets its turn instead.
+fn next_ticket(waiting: &mut VecDeque<Arc<Ticket>>) -> Option<Arc<Ticket>> {
+    if waiting.front()?.resumed.is_some() {
+        let paced = (0..waiting.len()).filter_map(|index| Some((waiting[index].resumed?, index)));
+        let (_, oldest) = paced.min()?;
+        waiting.swap(0, oldest);
+    }
+    waiting.pop_front()
 }
 
 #[cfg(test)]
@@ -283,7 +301,7 @@ mod tests {
         for _ in 0..SLICES {
             let share = running.pop_front().expect("someone runs");
             *used.entry(share.id).or_insert(0) += 1;
-            tickets.extend(turns.ran(&share, EXPECTED, Some(waker)));
+            tickets.extend(turns.ran(&share, EXPECTED, Some((waker, None))));
             let granted = tickets
                 .iter()
                 .position(|ticket| turns.may_run(ticket, waker));
@@ -323,19 +341,21 @@ mod tests {
         let mut mine = turns.ask(&busy, waker);
         assert!(mine.is_none());
         for _ in 0..1000 {
-            mine = turns.ran(&busy, EXPECTED, Some(waker));
+            mine = turns.ran(&busy, EXPECTED, Some((waker, None)));
             assert!(turns.may_run(mine.as_ref().unwrap(), waker), "it is alone");
         }
         let other = turns.ask(&idle, waker).expect("the thread is taken");
         let mut rows = 0;
         // The newcomer gets its turn soon, and then they alternate.
-        let mine = turns.ran(&busy, EXPECTED, Some(waker)).unwrap();
+        let mine = turns.ran(&busy, EXPECTED, Some((waker, None))).unwrap();
         let mut tickets = [(mine, &busy), (other, &idle)];
         for _ in 0..100 {
             let at = usize::from(!turns.may_run(&tickets[0].0, waker));
             assert!(turns.may_run(&tickets[at].0, waker));
             rows += at;
-            tickets[at].0 = turns.ran(tickets[at].1, EXPECTED, Some(waker)).unwrap();
+            tickets[at].0 = turns
+                .ran(tickets[at].1, EXPECTED, Some((waker, None)))
+                .unwrap();
         }
         assert!((49..=52).contains(&rows), "{rows}");
     }
@@ -357,5 +377,17 @@ mod tests {
         assert!(turns.ask(&a, waker).is_none(), "the thread is free again");
         let order = turns.0.lock();
         assert!(order.first.is_empty() && order.waiting.is_empty() && order.free == 0);
+    }
+
+    #[test]
+    fn the_oldest_paced_request_continues_and_others_keep_their_places() {
+        let (scheduler, share) = (FairScheduler::new(1), Arc::new(Share::new(None)));
+        let (order, now) = (&mut *scheduler.0.lock(), Instant::now());
+        let [first, second, third] = [1, 2, 3].map(|n| Some(now + EXPECTED * n));
+        for resumed in [third, None, second, first] {
+            order.queue(&share, Waker::noop(), resumed);
+        }
+        let granted: Vec<_> = std::iter::from_fn(|| Some(order.release()?.resumed)).collect();
+        assert_eq!(granted, [first, None, second, third]);
     }
 }
