@@ -4,7 +4,7 @@
 //! The share shrinks with each failure, so the harm is bounded even while no controller can end the check.
 
 use super::{Endpoint, ServiceTable};
-use crate::body::Body;
+use crate::body::{Body, is_shed};
 use crate::error::failure_status;
 use crate::handler::Undelivered;
 use euston_api::canary::CheckReport;
@@ -31,9 +31,24 @@ struct Tally {
     report: CheckReport,
     /// The number of the last request that went to the canary.
     last: u64,
+    /// Requests that the old pods have shed, and that are not in `report`.
+    old_shed: u64,
+    has_canary_shed: bool,
 }
 
 impl Tally {
+    /// Overload spares the canary, so the old pods' shed requests would excuse any of its failures. They count only if it gives
+    /// the same response, which then comes from the application.
+    fn shed(&mut self, is_canary: bool) {
+        self.has_canary_shed |= is_canary;
+        self.old_shed += u64::from(!is_canary);
+        if self.has_canary_shed {
+            let shed = std::mem::take(&mut self.old_shed);
+            self.report.old.requests += shed;
+            self.report.old.failures += shed;
+        }
+    }
+
     /// Counts a request, and decides whether the canary gets it. The canary has one request of this node at a time, so a release
     /// that hangs holds up no more than that.
     fn route(&mut self, has_canary: bool) -> bool {
@@ -99,6 +114,10 @@ impl Trial {
     ) {
         self.began = None;
         let status = match outcome {
+            Ok(response) if is_shed(response) => {
+                self.check.0.lock().shed(self.is_canary);
+                self.is_canary.then_some(response.status())
+            }
             Ok(response) => Some(response.status()),
             Err(Undelivered::Failed(error)) => Some(failure_status(error)),
             Err(Undelivered::Refused { .. }) => None,
@@ -276,5 +295,21 @@ mod tests {
         assert_eq!(sample(&mut sampler), []);
         // The stream of a new leader.
         assert_eq!(sample(&mut ActivitySampler::default()), [(0, true)]);
+    }
+
+    #[tokio::test]
+    async fn requests_that_only_the_old_pods_shed_are_no_baseline() {
+        let (table, check) = (ServiceTable::new("node"), Check::continuing("1", None));
+        let shed = |is_canary| {
+            let (_, mut trial) = check.begin(None);
+            trial.is_canary = is_canary;
+            trial.finish(&Ok(crate::body::shed("busy")), &table);
+            let CheckReport { old, new, .. } = check.report();
+            (old.requests, old.failures, new.failures)
+        };
+        assert_eq!(
+            [false, true, false].map(shed),
+            [(0, 0, 0), (1, 1, 1), (2, 2, 1)]
+        );
     }
 }
