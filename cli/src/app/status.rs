@@ -75,7 +75,9 @@ impl Routes {
         let ports = services.iter().flat_map(|one| items(&one["spec"]["ports"]));
         let ports = ports.filter_map(|port| port["nodePort"].as_u64());
         let ingresses = self.ingresses.iter().filter(leads_here);
+        let mut listed = std::collections::HashSet::new();
         (ingresses.flat_map(url::of_ingress))
+            .filter(|url| listed.insert(url.clone()))
             .chain(ports.map(|port| format!("{scheme}://{}:{port}", self.host)))
             .collect()
     }
