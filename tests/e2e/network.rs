@@ -5,9 +5,10 @@ mod teams;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use euston_tests::wait::until;
+use euston_tests::wait::{PATIENCE, until};
 use futures::future::join_all;
 use http::Request;
 use http_body_util::{BodyExt, Empty};
@@ -232,12 +233,24 @@ async fn sleeper(client: &Client, gateways: [SocketAddr; 2]) {
             .http2_only(true)
             .build_http();
         let asked = (0..250).map(|_| async {
-            let request = Request::get(format!("http://{}/", gateways[number % 2]));
-            let request = request.body(Empty::new()).unwrap();
-            let answer = http.request(request).await.unwrap();
-            let status = answer.status();
-            let body = answer.into_body().collect().await.unwrap().to_bytes();
-            assert_eq!(status, 200, "{body:?}");
+            for _ in 0..PATIENCE.as_secs() {
+                let request = Request::get(format!("http://{}/", gateways[number % 2]));
+                let request = request.body(Empty::new()).unwrap();
+                let (head, body) = http.request(request).await.unwrap().into_parts();
+                let body = body.collect().await.unwrap().to_bytes();
+                // On a slow machine the burst arrives over seconds, which is overload for a running pod.
+                let shed = ["the container is busy", "too many requests are waiting"];
+                if !shed.iter().any(|text| body.starts_with(text.as_bytes())) {
+                    return assert_eq!(head.status, 200, "{body:?}");
+                }
+                let seconds = head.headers["retry-after"]
+                    .to_str()
+                    .unwrap()
+                    .parse()
+                    .unwrap();
+                tokio::time::sleep(Duration::from_secs(seconds)).await;
+            }
+            panic!("the request was shed each time");
         });
         join_all(asked).await.len()
     });

@@ -1,12 +1,17 @@
 //! Decides when a queue sheds load. A variant of CoDel.
 //!
 //! A burst, or a fixed number of clients, makes a queue that does not grow, and all of it is served. A queue that has not emptied for
-//! an interval and still grows is overloaded. From then on it holds only what starts within a short delay.
+//! an interval, is long and still grows is overloaded. From then on it holds only what starts within a short delay.
 
 use std::time::{Duration, Instant};
 
 /// How long a burst may take to arrive. Overload also ends after this long without a refusal.
 const INTERVAL: Duration = Duration::from_millis(600);
+/// The expected delay from which a growing queue is overloaded.
+const DELAY_MAX: Duration = Duration::from_millis(700);
+/// A gap between arrivals counts for at most this long. What arrives after a stall of the process is then a burst, and the stall does
+/// not lower the measured rate.
+const GAP_MAX: Duration = Duration::from_millis(100);
 /// The delay of an overloaded queue.
 const TARGET: Duration = Duration::from_millis(200);
 /// Growth up to this, plus a quarter of the length, is taken as chance.
@@ -26,8 +31,9 @@ pub enum Verdict {
 /// The recent history of one queue.
 #[derive(Debug, Default)]
 pub struct Backlog {
-    /// When the current interval began, and the starts until then.
-    interval: Option<(Instant, u64)>,
+    last_arrival: Option<Instant>,
+    /// The age of the current interval, and the starts before it.
+    interval: Option<(Duration, u64)>,
     /// Starts per second in the last interval.
     rate: f64,
     phase: Phase,
@@ -37,10 +43,10 @@ pub struct Backlog {
 enum Phase {
     #[default]
     Burst,
-    /// `expected` is the count of starts that would keep up with arrivals. Work that gives up therefore counts as growth.
+    /// `expected` is the count of starts that would empty the queue. Work that gives up therefore counts as growth.
     Standing {
         expected: u64,
-        tolerance: u64,
+        tolerated: u64,
     },
     Overloaded {
         refused: Instant,
@@ -57,31 +63,36 @@ impl Backlog {
         if is_over {
             *self = Self::default();
         }
-        let (began, before) = *self.interval.get_or_insert((now, started));
-        let age = now.saturating_duration_since(began);
-        if age >= INTERVAL {
-            self.rate = started.saturating_sub(before) as f64 / age.as_secs_f64();
-            self.interval = Some((now, started));
+        let last = self.last_arrival.replace(now).unwrap_or(now);
+        let (age, before) = self.interval.get_or_insert((Duration::ZERO, started));
+        *age += now.saturating_duration_since(last).min(GAP_MAX);
+        let has_ended = *age >= INTERVAL;
+        if has_ended {
+            self.rate = started.saturating_sub(*before) as f64 / age.as_secs_f64();
+            self.interval = Some((Duration::ZERO, started));
         }
-        let is_long = waiting as f64 > self.rate * TARGET.as_secs_f64();
+        let waiting = waiting as u64;
+        let exceeds =
+            |length: u64, delay: Duration| length as f64 > self.rate * delay.as_secs_f64();
         match &mut self.phase {
-            Phase::Burst if age >= INTERVAL => {
+            Phase::Burst if has_ended => {
                 self.phase = Phase::Standing {
-                    expected: started,
-                    tolerance: GROWTH_MIN + waiting as u64 / 4,
+                    expected: started + waiting,
+                    tolerated: waiting + waiting / 4 + GROWTH_MIN,
                 };
             }
             Phase::Standing {
                 expected,
-                tolerance,
+                tolerated,
             } => {
                 *expected += 1;
-                if is_long && *expected > started + *tolerance {
+                let length = expected.saturating_sub(started);
+                if length > *tolerated && exceeds(length, DELAY_MAX) && exceeds(waiting, TARGET) {
                     self.phase = Phase::Overloaded { refused: now };
                     return Verdict::Flush;
                 }
             }
-            Phase::Overloaded { refused } if is_long => {
+            Phase::Overloaded { refused } if exceeds(waiting, TARGET) => {
                 *refused = now;
                 return Verdict::Refuse;
             }
@@ -130,5 +141,23 @@ mod tests {
         let burst = |ms, _| usize::from(ms < 200 || ms % 40 == 0);
         assert_eq!(simulate(60_000, burst).1, 0);
         assert_eq!(simulate(60_000, |_, waiting| 100 - waiting).1, 0);
+    }
+
+    #[test]
+    fn a_queue_that_grows_to_half_a_second_is_served() {
+        let clients = |ms| if ms < 2_000 { 3 } else { 25 };
+        assert_eq!(
+            simulate(60_000, |ms, waiting| clients(ms) - waiting),
+            (500, 0)
+        );
+    }
+
+    #[test]
+    fn what_arrives_after_a_stall_is_a_burst() {
+        let (origin, mut backlog) = (Instant::now(), Backlog::default());
+        for waiting in 0..200 {
+            let now = origin + Duration::from_secs(u64::from(waiting > 2));
+            assert_eq!(backlog.arrive(now, waiting, 0), Verdict::Wait);
+        }
     }
 }
