@@ -101,6 +101,11 @@ impl Config {
         self.data_dir.join(crate::node::MEMBER_FILE).exists()
     }
 
+    /// The name of the member that the data directory belongs to. `None` if it is new or unreadable.
+    pub fn stored_name(&self) -> Option<String> {
+        crate::node::stored_name(&self.data_dir)
+    }
+
     /// The configured election timeout, or its default.
     pub(crate) fn election_timeout_min(&self) -> Duration {
         self.election_timeout

@@ -65,3 +65,9 @@ pub use txn::{
     TXN_DEPTH_MAX, Txn, TxnResponse,
 };
 pub use watch::{WatchBatch, WatchError, Watcher};
+
+/// Checks and repairs, for the data log. Not part of the public interface.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::node::{CHUNK_BYTES, Damaged, Files, check_member, verify_snapshot_and_log};
+}

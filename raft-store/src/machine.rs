@@ -7,7 +7,7 @@ use crate::txn::{RangeRequest, RangeResponse, Txn, TxnResponse};
 
 /// See the module.
 #[derive(Debug)]
-pub struct Machine(State);
+pub struct Machine(pub(crate) State);
 
 impl Default for Machine {
     fn default() -> Self {
@@ -24,6 +24,11 @@ impl Machine {
         let config = crate::Config::new("machine", "");
         txn.check_bounds(config.txn_ops_max, config.request_bytes_max)?;
         self.0.apply(txn)
+    }
+
+    /// The newest revision.
+    pub fn revision(&self) -> crate::Revision {
+        self.0.revision()
     }
 
     /// Reads.

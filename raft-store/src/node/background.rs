@@ -48,7 +48,7 @@ impl BackgroundTasks {
     ) -> Option<Outcome> {
         let cancelled = self.cancelled.clone();
         self.start("raft-snapshot", move || {
-            let synced = files.map_or(Ok(()), |files| files.sync(&cancelled));
+            let synced = files.map_or(Ok(()), |files| files.sync(meta.position.index, &cancelled));
             match synced.and_then(|()| snapshot::write(&dir, &meta, &state, &cancelled)) {
                 Ok(bytes) => Outcome::Snapshot {
                     position: meta.position,

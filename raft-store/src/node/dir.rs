@@ -103,6 +103,12 @@ impl Identity {
     }
 }
 
+/// The name in a directory's MEMBER file, if that is readable.
+pub(crate) fn stored_name(dir: &Path) -> Option<String> {
+    let bytes = fs::read(dir.join(MEMBER_FILE)).ok()?;
+    Some(Identity::decode_file(&bytes).ok()?.name)
+}
+
 /// Why a MEMBER file cannot be read.
 #[derive(Debug)]
 pub(super) enum Unreadable {

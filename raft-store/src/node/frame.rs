@@ -6,8 +6,9 @@
 //!
 //! The first release closes a stream at such a frame, but skips unknown fields. A probe is
 //! therefore encoded as a query for lease 0 with a report in an extra field. Members of that
-//! release answer it too, without a report.
+//! release answer it too, without a report. A repair message is an extra field of a response to no query.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -153,10 +154,29 @@ impl From<proto::Report> for Report {
     }
 }
 
+/// A request for blocks of a file, or its response.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Repair {
+    /// Random; the response repeats it.
+    #[prost(fixed64, tag = "1")]
+    pub(super) id: u64,
+    /// Big endian. Empty in a response.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) file: Bytes,
+    #[prost(uint64, repeated, tag = "3")]
+    pub(super) wanted: Vec<u64>,
+    #[prost(btree_map = "uint64, bytes", tag = "4")]
+    pub(super) blocks: BTreeMap<u64, Bytes>,
+    /// The responder has no intact copy of the other blocks.
+    #[prost(bool, tag = "5")]
+    pub(super) is_final: bool,
+}
+
 /// See the module.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Frame {
     Raft(Box<Message>),
+    Repair(Box<Repair>),
     Forward {
         id: ProposalId,
         /// The term in which the sender believes that the receiver leads. In any other term, the
@@ -206,7 +226,16 @@ impl Frame {
             Self::ProbeResponse { report, .. } => report.as_ref().map(Into::into),
             _ => None,
         };
+        let mut repair = None;
         let kind = match self {
+            Self::Repair(message) => {
+                repair = Some(message.clone());
+                Kind::LeaderResponse(proto::LeaderResponse {
+                    id: 0,
+                    what: 4,
+                    lease: None,
+                })
+            }
             Self::Probe { sent, .. } => Kind::LeaderQuery(proto::LeaderQuery {
                 id: probe_id(sent),
                 what: Some(proto::What::TimeToLive(0)),
@@ -268,7 +297,13 @@ impl Frame {
             }),
         };
         let kind = Some(kind);
-        proto::Frame { kind, report }.encode_to_vec().into()
+        proto::Frame {
+            kind,
+            report,
+            repair,
+        }
+        .encode_to_vec()
+        .into()
     }
 
     /// Decodes a frame, or describes why it is invalid.
@@ -276,6 +311,9 @@ impl Frame {
         use proto::Kind;
         let frame = proto::Frame::decode(bytes.clone())
             .map_err(|error| format!("a frame is not protobuf: {error}"))?;
+        if let Some(message) = frame.repair {
+            return Ok(Self::Repair(message));
+        }
         let id_of = |id: Option<proto::Id>| {
             let id = id.ok_or("a frame lacks the id of its proposal")?;
             Ok::<_, String>(ProposalId {
@@ -358,6 +396,8 @@ mod proto {
         pub(super) kind: Option<Kind>,
         #[prost(message, optional, tag = "6")]
         pub(super) report: Option<Report>,
+        #[prost(message, optional, boxed, tag = "7")]
+        pub(super) repair: Option<Box<super::Repair>>,
     }
 
     #[derive(Clone, PartialEq, prost::Message)]
@@ -469,7 +509,13 @@ pub(super) mod tests {
     fn nested_groups_in_a_raft_message_are_rejected() {
         let start_of_group_100 = [0xa3, 0x06];
         let kind = Some(proto::Kind::Raft(start_of_group_100.repeat(1 << 20).into()));
-        let bytes = proto::Frame { kind, report: None }.encode_to_vec().into();
+        let bytes = proto::Frame {
+            kind,
+            report: None,
+            repair: None,
+        }
+        .encode_to_vec()
+        .into();
         assert!(Frame::decode(&bytes).is_err_and(|error| error.contains("cannot decode")));
     }
 
@@ -536,6 +582,13 @@ pub(super) mod tests {
             frames.push(Frame::ProbeResponse { sent, report });
         }
         frames.push(Frame::Probe { sent, report });
+        frames.push(Frame::Repair(Box::new(Repair {
+            id: 3,
+            file: vec![1; 16].into(),
+            wanted: vec![0, 9],
+            blocks: [(9, "block".into())].into(),
+            is_final: true,
+        })));
         frames
     }
 
@@ -581,7 +634,7 @@ pub(super) mod tests {
     proptest! {
         #[test]
         fn damaged_frames_are_refused_or_read_but_never_panic(
-            which in 0..17_usize, at in 0..64_usize, bit in 0..8_u32, cut in 0..64_usize,
+            which in 0..18_usize, at in 0..64_usize, bit in 0..8_u32, cut in 0..64_usize,
         ) {
             let mut bytes = frames()[which].encode().to_vec();
             let at = at % bytes.len();

@@ -14,6 +14,7 @@ use raft::eraftpb::{Message, MessageType};
 use tokio::sync::Semaphore;
 
 use super::core::Arrived;
+use super::exchange::Exchange;
 use super::files::Unpacker;
 use super::frame::Frame;
 use super::snapshot::{self, Loaded};
@@ -34,16 +35,23 @@ pub(crate) struct CoreInbox {
     room: Arc<Semaphore>,
     snapshots: PathBuf,
     receiving: Arc<AtomicBool>,
+    exchange: Option<Arc<Exchange>>,
 }
 
 impl CoreInbox {
-    pub(crate) fn new(shared: Arc<Shared>, requests: Requests, snapshots: PathBuf) -> Self {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        requests: Requests,
+        snapshots: PathBuf,
+        exchange: Option<Arc<Exchange>>,
+    ) -> Self {
         Self {
             shared,
             requests,
             room: Arc::new(Semaphore::new(WAITING_BYTES / UNIT_BYTES)),
             snapshots,
             receiving: Arc::default(),
+            exchange,
         }
     }
 
@@ -78,6 +86,11 @@ impl InboxSink for CoreInbox {
                 .map(Frame::decode)
                 .collect::<Result<Vec<_>, _>>()
                 .map_err(|what| InboxError::Undecodable { what })?;
+            for frame in &frames {
+                if let (Frame::Repair(message), Some(exchange)) = (frame, &self.exchange) {
+                    exchange.receive(from, (**message).clone());
+                }
+            }
             let room = self
                 .room
                 .clone()

@@ -11,6 +11,7 @@ mod change;
 mod core;
 mod dir;
 mod driver;
+mod exchange;
 mod files;
 mod floor;
 mod frame;
@@ -33,6 +34,7 @@ mod stage;
 mod start;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -51,20 +53,20 @@ use crate::watch::Hub;
 
 pub(crate) use self::core::LEASE_TICKS;
 pub(crate) use change::MemberChange;
-pub(crate) use dir::MEMBER_FILE;
-pub(crate) use files::Files;
-pub use files::{FileReader, FileView};
+pub(crate) use dir::{MEMBER_FILE, stored_name};
+pub use files::{CHUNK_BYTES, Damaged, FileReader, FileView, Files};
 pub(crate) use frame::{LeaderQuery, LeaderResponse};
 pub(crate) use fs::DiskHealth;
 pub(crate) use inbox::CoreInbox;
 pub(crate) use intake::{Requests, intake};
 pub use offline::{
-    NewGroup, SKIPPED_REVISIONS, SnapshotStatus, force_new_group, force_new_group_with, restore,
-    restore_with_files, revisions_to_skip, snapshot_status,
+    NewGroup, SKIPPED_REVISIONS, SnapshotStatus, check_member, force_new_group,
+    force_new_group_with, restore, restore_with_files, revisions_to_skip, snapshot_status,
 };
 pub(crate) use outlet::NoTransport;
 pub use snapshot::{Backup, SnapshotFormat};
 pub(crate) use start::{Opened, open};
+pub use verify::verify_snapshot_and_log;
 
 /// A slot in a bounded queue, released when its request is done.
 pub(crate) type QueuePermit = OwnedSemaphorePermit;
@@ -230,7 +232,10 @@ impl Shared {
         let mut files = self.files.as_deref().map(Files::lock);
         Frozen {
             state: self.state.read().clone(),
-            files: files.as_mut().map(|files| files.view(None)),
+            files: files
+                .as_mut()
+                .zip(self.files.as_ref())
+                .map(|(locked, files)| locked.view(files, None)),
         }
     }
 
@@ -283,6 +288,9 @@ impl Shared {
     fn stop(&self, cause: StopCause) {
         // The first cause is the one that matters.
         let _ = self.stopped.set(cause);
+        if let Some(files) = &self.files {
+            files.close();
+        }
         self.leadership.send_modify(|leadership| {
             leadership.leader = None;
             leadership.here = false;

@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::thread;
 
-use raft::RawNode;
 use raft::eraftpb::ConfState;
+use raft::{RawNode, Storage as _};
+use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
 use super::background::BackgroundTasks;
 use super::core::{Core, HEARTBEAT_TICKS, LEASE_TICKS, Options, TURNS_END_TICKS, broken};
 use super::dir::{DataDir, Identity};
 use super::driver::{Driver, Parts};
+use super::exchange::Exchange;
 use super::fs::DiskHealth;
 use super::intake::Intake;
 use super::log::{Opening, Position, RaftLog};
@@ -55,13 +57,14 @@ pub(crate) async fn open(
     let (report, opened) = oneshot::channel();
     let (ending, ended) = watch::channel(());
     let (data_dir, span) = (config.data_dir.clone(), tracing::Span::current());
+    let runtime = Handle::current();
     thread::Builder::new()
         .name("raft-store".to_owned())
         .spawn(move || {
             // Dropped last, after the driver and with it the data directory.
             let _ending = ending;
             let _span = span.enter();
-            match recover(&config, transport, &requests, inbox) {
+            match recover(&config, transport, &requests, inbox, runtime) {
                 Ok((mut driver, inbox)) => {
                     let opened = Opened {
                         shared: driver.shared(),
@@ -91,6 +94,7 @@ fn recover(
     transport: Arc<dyn Transport>,
     requests: &Requests,
     inbox: Intake,
+    runtime: Handle,
 ) -> Result<(Driver, CoreInbox), OpenError> {
     let dir = DataDir::take(&config.data_dir)?;
     let identity = match dir.identity()? {
@@ -140,6 +144,10 @@ fn recover(
         files: files.map(Arc::new),
         ..Shared::new(identity.cluster_id, identity.member_id, state, metrics)
     });
+    let exchange = shared
+        .files
+        .as_ref()
+        .map(|files| Exchange::start(&shared, files, requests.clone(), transport.clone(), runtime));
     let mut core = Core::new(
         raft,
         identity.cluster_id,
@@ -168,7 +176,7 @@ fn recover(
         core.lead_alone().map_err(OpenError::Stopped)?;
     }
     health.reserve.set_waiting(true);
-    let core_inbox = CoreInbox::new(shared, requests.clone(), dir.snapshots());
+    let core_inbox = CoreInbox::new(shared, requests.clone(), dir.snapshots(), exchange);
     let driver = Driver::new(Parts {
         core,
         cluster_id: identity.cluster_id,
@@ -199,8 +207,14 @@ pub(super) struct Recovered {
 /// Reads a member's snapshot and opens the log behind it, finishing the installation of a snapshot that was interrupted.
 pub(super) fn read_member(dir: &DataDir, identity: &Identity) -> Result<Recovered, OpenError> {
     let (loaded, opening) = load(dir, identity)?;
-    let files =
-        Files::exist(dir.path()).then(|| Files::open(dir.path(), opening == Opening::Reset));
+    let files = Files::exist(dir.path()).then(|| {
+        Files::open(
+            dir.path(),
+            identity.cluster_id,
+            loaded.meta.position.index,
+            opening == Opening::Reset,
+        )
+    });
     let files = files.transpose();
     let files = files.map_err(OpenError::io("opening the files in", dir.path()))?;
     let health = Arc::new(DiskHealth::new(dir.path()));
@@ -215,6 +229,9 @@ pub(super) fn read_member(dir: &DataDir, identity: &Identity) -> Result<Recovere
         && let Some(interrupted) = snapshot::interrupted(&dir.snapshots())?
     {
         snapshot::finish_keeping(&interrupted).map_err(OpenError::Stopped)?;
+    }
+    if let (Some(files), Ok(last)) = (&files, log.last_index()) {
+        files.replay_until(last);
     }
     Ok(Recovered {
         log_bytes: log.check()?,

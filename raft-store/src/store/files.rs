@@ -69,12 +69,14 @@ impl Store {
         let Some(id) = found.first().and_then(|kv| select(&kv.value)) else {
             return Ok(None);
         };
-        let view = files.view(Some(id));
+        let view = files.view(self.files()?, Some(id));
         drop(files);
         view.open(id).map(Some)
     }
 
-    fn files(&self) -> io::Result<&Arc<node::Files>> {
+    /// For checks and repairs; not part of the public interface.
+    #[doc(hidden)]
+    pub fn files(&self) -> io::Result<&Arc<node::Files>> {
         self.check_running().map_err(io::Error::other)?;
         let files = self.inner.shared.files.as_ref();
         files.ok_or_else(|| io::Error::other(NO_FILES))

@@ -41,7 +41,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         }
         (arrived.keep)(&mut || {
             if let Some(files) = &mut files {
-                files.install().map_err(files_failed)?;
+                files.install(position.index).map_err(files_failed)?;
             }
             log.install(&arrived.meta)
         })?;
@@ -135,7 +135,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         let outcome = self.shared.state.write().apply_command(&command);
         match &mut files {
             Some(files) => files
-                .apply_command(&command, &outcome)
+                .apply_command(index, &command, &outcome)
                 .map_err(files_failed)?,
             None if matches!(command, Command::FileTxn(..)) => {
                 return Err(broken(format!(

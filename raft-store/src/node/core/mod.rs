@@ -377,6 +377,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
                         .frame(from, Frame::LeaderResponse { id, answer });
                 }
             }
+            // The inbox handles these.
+            Frame::Repair(_) => {}
             Frame::Probe { sent, report } => self.probe_received(from, sent, report),
             Frame::ProbeResponse { sent, report } => self.probe_answered(from, sent, report),
             Frame::LeaderResponse { id, answer } => {

@@ -4,22 +4,26 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::sync::Arc;
 
 use super::checksums::{self, BLOCK_BYTES};
-use super::{Files, path};
+use super::{CHUNK_BLOCKS, Damaged, Files};
 use crate::file::FileId;
 
-/// A file whose content continues to change. A read of a damaged block fails with [`ErrorKind::InvalidData`]. Reads block.
+/// A file whose content continues to change. A read repairs damaged blocks from other members, or fails with
+/// [`ErrorKind::InvalidData`]. Reads block.
 pub struct FileReader {
     files: Arc<Files>,
+    id: FileId,
     file: checksums::Reader,
     position: u64,
 }
 
 impl FileReader {
     pub(crate) fn open(files: &Arc<Files>, id: FileId) -> io::Result<Self> {
-        let _unchanging = files.lock();
+        files.verify_replayed(id)?;
+        let (file, _) = files.lock().reader(id)?.ok_or(ErrorKind::NotFound)?;
         Ok(Self {
             files: files.clone(),
-            file: checksums::Reader::open(&path(&files.root, id))?,
+            id,
+            file,
             position: 0,
         })
     }
@@ -29,7 +33,32 @@ impl FileReader {
     /// # Errors
     /// If the disk fails.
     pub fn size(&self) -> io::Result<u64> {
-        self.file.size()
+        let size = self.files.lock().size(self.id);
+        Ok(self.file.size()?.min(size.unwrap_or(u64::MAX)))
+    }
+
+    fn read_blocks(&mut self, first: u64, count: usize) -> io::Result<Vec<u8>> {
+        let (mut found, mut checked) = (self.file.read(first, count)?, None::<Damaged>);
+        while let Some(block) = found.differing.first() {
+            let (file, chunk) = (self.id, block / CHUNK_BLOCKS);
+            if let Some(damaged) = checked.filter(|checked| checked.chunk >= chunk) {
+                return Err(damaged.into());
+            }
+            let is_lost = self
+                .files
+                .check(file, chunk)?
+                .is_some_and(|left| left.is_lost);
+            checked = Some(Damaged {
+                file,
+                chunk,
+                is_lost,
+            });
+            // Under the lock, so that the member is not between a write and its checksums.
+            let mut unchanging = self.files.lock();
+            (self.file, _) = unchanging.reader(file)?.ok_or(ErrorKind::NotFound)?;
+            found = self.file.read(first, count)?;
+        }
+        Ok(found.bytes)
     }
 }
 
@@ -42,15 +71,7 @@ impl Read for FileReader {
         }
         let (first, skip) = (self.position / BLOCK_BYTES, self.position % BLOCK_BYTES);
         let count = (skip + length as u64).div_ceil(BLOCK_BYTES) as usize;
-        let (mut bytes, mut differing) = self.file.read(first, count)?;
-        if !differing.is_empty() {
-            // The member may have been between a write and its checksums.
-            let _unchanging = self.files.lock();
-            (bytes, differing) = self.file.read(first, count)?;
-        }
-        if let Some(block) = differing.first() {
-            return Err(self.file.damage(*block));
-        }
+        let bytes = self.read_blocks(first, count)?;
         buffer[..length].copy_from_slice(&bytes[skip as usize..][..length]);
         self.position += length as u64;
         Ok(length)

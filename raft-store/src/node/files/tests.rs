@@ -1,5 +1,7 @@
 //! Seeded comparisons of the files with a model.
 
+mod repair;
+
 use std::collections::BTreeMap;
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
@@ -59,20 +61,25 @@ impl Changes {
     }
 }
 
-fn empty() -> (tempfile::TempDir, Files) {
+fn empty() -> (tempfile::TempDir, Arc<Files>) {
     let root = tempfile::tempdir().unwrap();
     Files::create(root.path()).unwrap();
-    let files = Files::open(root.path(), false).unwrap();
+    let files = reopen(root.path());
     (root, files)
+}
+
+fn reopen(root: &Path) -> Arc<Files> {
+    Arc::new(Files::open(root, 1, 1, false).unwrap())
 }
 
 /// The files in `root`, as checked readers see them.
 fn on_disk(root: &Path) -> Model {
     let files = Arc::new(Files {
         root: root.to_owned(),
-        inner: Mutex::default(),
+        ..Files::default()
     });
-    let ids = files.lock().view(None).list().unwrap();
+    files.lock().load(1, None).unwrap();
+    let ids: Vec<_> = files.sizes().map(|(id, _)| id).collect();
     assert_eq!(root.join(FILES).read_dir().unwrap().count(), 2 * ids.len());
     let read = |id| (id, read_from(&files, id, 0).unwrap());
     ids.into_iter().map(read).collect()
@@ -86,7 +93,7 @@ fn read_from(files: &Arc<Files>, id: FileId, offset: u64) -> io::Result<Vec<u8>>
 
 fn packed(view: &Arc<View>) -> Vec<u8> {
     let mut bytes = Vec::new();
-    pack(view, &mut bytes).unwrap();
+    pack(view, false, &mut bytes).unwrap();
     bytes
 }
 
@@ -96,7 +103,7 @@ fn a_view_is_transferred_as_it_was_whatever_changes_later() {
         let ((root, files), (other_root, other)) = (empty(), empty());
         let mut changes = Changes::new(seed);
         changes.apply(&files, 20);
-        let (view, then) = (files.lock().view(None), changes.model.clone());
+        let (view, then) = (files.lock().view(&files, None), changes.model.clone());
         changes.apply(&files, 3);
         let open: Vec<_> = then.keys().map(|id| view.open(*id).unwrap()).collect();
         changes.apply(&files, 20);
@@ -115,7 +122,7 @@ fn a_view_is_transferred_as_it_was_whatever_changes_later() {
         other.lock().claim_received().unwrap();
         // A crash before the snapshot is marked keeps the old files, and one after it installs the new ones.
         let is_marked = seed % 4 != 0;
-        Files::open(other_root.path(), is_marked).unwrap();
+        Files::open(other_root.path(), 1, 1, is_marked).unwrap();
         let expected = if is_marked { then } else { Model::new() };
         assert!(on_disk(other_root.path()) == expected, "seed {seed}");
 
@@ -145,25 +152,35 @@ fn replaying_the_log_repairs_any_part_of_it_that_a_power_cut_left() {
             }
         }
         after_cut.lock().apply(&synced).unwrap();
+        after_cut.sync(1, &false.into()).unwrap();
         // The checksums and the data survive independently.
         for op in survivors {
             let data = path(root.path(), op.file());
             let lost = [checksums::path(&data), data][changes.random.random_range(0..2)].clone();
             let before = fs::read(&lost).ok().filter(|_| changes.random.random());
-            after_cut.lock().apply(&[op]).unwrap();
+            let mut unchecked = after_cut.lock();
+            unchecked.load(0, None).unwrap();
+            unchecked.apply(&[op]).unwrap();
             if let Some(before) = before {
                 fs::write(lost, before).unwrap();
             }
         }
-        after_cut.lock().apply(&log).unwrap();
+        let restarted = reopen(root.path());
+        restarted.replay_until(1);
+        restarted.lock().apply(&log).unwrap();
+        let sizes = changes
+            .model
+            .iter()
+            .map(|(id, file)| (*id, file.len() as u64));
+        assert!(restarted.sizes().eq(sizes), "seed {seed}");
         assert!(on_disk(root.path()) == changes.model, "seed {seed}");
     }
 }
 
 #[test]
-fn a_damaged_block_is_neither_read_nor_transferred() {
+fn a_damaged_block_is_not_read() {
     let ((root, files), id) = (empty(), FileId(1));
-    let (files, data) = (Arc::new(files), path(root.path(), id));
+    let data = path(root.path(), id);
     let write = |offset, length| {
         let ops = [FileOp::Write(id, offset, vec![7; length].into())];
         files.lock().apply(&ops).unwrap();
@@ -175,10 +192,10 @@ fn a_damaged_block_is_neither_read_nor_transferred() {
     write(0, 10_000);
     for at in [9_999, 4_095] {
         damage(at);
-        let view = files.lock().view(None);
+        let view = files.lock().view(&files, None);
         let errors = [
             read_from(&files, id, 0).unwrap_err(),
-            pack(&view, &mut Vec::new()).unwrap_err(),
+            view.open(id).unwrap().next().unwrap().unwrap_err(),
         ];
         assert_eq!(errors.map(|e| e.kind()), [ErrorKind::InvalidData; 2]);
         write(8_192, 1_808);
@@ -199,7 +216,7 @@ fn a_damaged_or_truncated_stream_is_rejected() {
     let ((_root, files), (_other_root, other)) = (empty(), empty());
     let mut changes = Changes::new(1);
     changes.apply(&files, 8);
-    let view = files.lock().view(None);
+    let view = files.lock().view(&files, None);
     let stream = packed(&view);
     let unpack = |bytes: &[u8]| {
         let mut unpacker = other.receive().unwrap();

@@ -3,7 +3,7 @@
 //! Before a change, the member copies the affected blocks to the view's temporary file. A reader reads the current file and
 //! then replaces the blocks that have a copy.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
@@ -13,16 +13,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::checksums::{self, BLOCK_BYTES, read_available};
-use super::{FILES, path, temporary_path};
+use super::checksums::{self, BLOCK_BYTES, Entry, INVALID};
+use super::repair::read_chunk;
+use super::sizes::Sizes;
+use super::{CHUNK_BLOCKS, CHUNK_BYTES, Damaged, Files, path, temporary_path};
 use crate::file::{FileId, FileOp};
-
-/// The size of the chunks in which a file is read.
-pub(super) const CHUNK_BYTES: usize = 1 << 20;
+use crate::node::stage::absent;
 
 /// One file or all, as of the moment when the view was made.
 pub(crate) struct View {
-    root: PathBuf,
+    files: Arc<Files>,
+    pub(super) sizes: Sizes,
     only: Option<FileId>,
     saved: Mutex<Saved>,
 }
@@ -40,18 +41,17 @@ struct Saved {
 
 #[derive(Default)]
 struct Original {
-    /// `None` if the file did not exist.
-    size: Option<u64>,
-    /// For each changed block, the number of its copy.
-    blocks: BTreeMap<u64, u64>,
+    /// For each changed block, the number of its copy, and whether that is intact.
+    blocks: BTreeMap<u64, (u64, bool)>,
     /// A link to the file, if it was removed.
     link: Option<PathBuf>,
 }
 
 impl View {
-    pub(super) fn new(root: &Path, only: Option<FileId>) -> Self {
+    pub(super) fn new(files: Arc<Files>, sizes: Sizes, only: Option<FileId>) -> Self {
         Self {
-            root: root.to_owned(),
+            files,
+            sizes,
             only,
             saved: Mutex::default(),
         }
@@ -72,52 +72,39 @@ impl View {
         }
         let mut saved = self.saved.lock();
         if saved.invalid.is_none()
-            && let Err(error) = saved.preserve(&self.root, op)
+            && let Some(size) = self.sizes.get(&op.file())
+            && let Err(error) = saved.preserve(&self.files.root, *size, op)
         {
             saved.invalid = Some(format!("cannot save changed blocks: {error}"));
         }
     }
 
-    /// The files that existed.
-    pub(super) fn list(&self) -> io::Result<BTreeSet<FileId>> {
-        let mut ids = BTreeSet::new();
-        for entry in fs::read_dir(self.root.join(FILES))? {
-            let name = entry?.file_name();
-            let id = name.to_str().map(|name| u128::from_str_radix(name, 16));
-            ids.extend(id.and_then(Result::ok).map(FileId));
-        }
-        // After the listing, which may have missed or included any file that changed meanwhile.
-        let saved = self.saved.lock();
-        saved.check()?;
-        for (id, original) in &saved.files {
-            match original.size {
-                Some(_) => ids.insert(*id),
-                None => ids.remove(id),
-            };
-        }
-        Ok(ids)
-    }
-
     pub(crate) fn open(self: &Arc<Self>, id: FileId) -> io::Result<FileView> {
-        // While this is held, no first change or removal of the file can begin.
-        let saved = self.saved.lock();
-        saved.check()?;
-        let original = saved.files.get(&id);
-        let file = match original.and_then(|original| original.link.as_ref()) {
-            Some(link) => checksums::Reader::open(link)?,
-            None => checksums::Reader::open(&path(&self.root, id))?,
-        };
-        let size = match original {
-            Some(original) => original.size.ok_or(ErrorKind::NotFound)?,
-            None => file.size()?,
-        };
+        let size = *self.sizes.get(&id).ok_or(ErrorKind::NotFound)?;
+        self.files.verify_replayed(id)?;
         Ok(FileView {
             view: self.clone(),
             id,
-            file,
+            file: self.reader(id)?,
             size,
             offset: 0,
         })
+    }
+
+    fn reader(&self, id: FileId) -> io::Result<checksums::Reader> {
+        let current = self.files.lock().reader(id)?;
+        let saved = self.saved.lock();
+        saved.check()?;
+        match (
+            current,
+            saved
+                .files
+                .get(&id)
+                .and_then(|original| original.link.as_ref()),
+        ) {
+            (Some((file, _)), _) => Ok(file),
+            (None, link) => checksums::Reader::open(link.ok_or(ErrorKind::NotFound)?),
+        }
     }
 }
 
@@ -127,6 +114,7 @@ impl Drop for View {
         for link in files.filter_map(|original| original.link.as_ref()) {
             // What is left is removed at the next start.
             let _ = super::remove(link);
+            let _ = fs::remove_file(checksums::path(link));
         }
     }
 }
@@ -139,31 +127,22 @@ impl Saved {
         }
     }
 
-    fn preserve(&mut self, root: &Path, op: &FileOp) -> io::Result<()> {
+    fn preserve(&mut self, root: &Path, size: u64, op: &FileOp) -> io::Result<()> {
         let path = path(root, op.file());
-        let original = match self.files.entry(op.file()) {
-            std::collections::hash_map::Entry::Occupied(known) => known.into_mut(),
-            std::collections::hash_map::Entry::Vacant(new) => {
-                let size = match fs::metadata(&path) {
-                    Err(error) if error.kind() == ErrorKind::NotFound => None,
-                    found => Some(found?.len()),
-                };
-                new.insert(Original {
-                    size,
-                    ..Original::default()
-                })
-            }
-        };
-        let Some(size) = original.size.filter(|_| original.link.is_none()) else {
+        let original = self.files.entry(op.file()).or_default();
+        if original.link.is_some() {
             return Ok(());
-        };
+        }
+        // Growth changes the checksum of the last block.
+        let size = size.next_multiple_of(BLOCK_BYTES);
         let (start, end) = match op {
             FileOp::Write(_, offset, data) => (*offset, size.min(offset + data.len() as u64)),
             FileOp::Resize(_, to) => (*to, size),
             FileOp::Remove(_) => {
                 let link = temporary_path(root);
                 fs::hard_link(&path, &link)?;
-                original.link = Some(link);
+                let link = original.link.insert(link);
+                absent(fs::hard_link(checksums::path(&path), checksums::path(link)))?;
                 return Ok(());
             }
         };
@@ -174,15 +153,16 @@ impl Saved {
             Some(copies) => copies,
             None => self.blocks.insert(Arc::new(unlinked_file(root)?)),
         };
-        let file = File::open(&path)?;
+        let file = checksums::Reader::open(&path)?;
         for block in start / BLOCK_BYTES..end.div_ceil(BLOCK_BYTES) {
             if original.blocks.contains_key(&block) {
                 continue;
             }
-            let mut data = [0; BLOCK_BYTES as usize];
-            read_available(&file, &mut data, block * BLOCK_BYTES)?;
-            copies.write_all_at(&data, self.block_count * BLOCK_BYTES)?;
-            original.blocks.insert(block, self.block_count);
+            let found = file.read(block, 1)?;
+            copies.write_all_at(&found.bytes, self.block_count * BLOCK_BYTES)?;
+            original
+                .blocks
+                .insert(block, (self.block_count, found.differing.is_empty()));
             self.block_count += 1;
         }
         Ok(())
@@ -190,7 +170,7 @@ impl Saved {
 }
 
 /// A file's content at one moment, in chunks of 1 MiB. Getting the next one blocks, and fails with
-/// [`ErrorKind::InvalidData`] if it is damaged.
+/// [`ErrorKind::InvalidData`] if it is damaged and cannot be repaired from other members.
 pub struct FileView {
     view: Arc<View>,
     id: FileId,
@@ -205,48 +185,90 @@ impl FileView {
         self.size
     }
 
-    /// `offset` is at the start of a block.
-    fn read(&self, offset: u64, length: usize) -> io::Result<Bytes> {
-        let count = length.div_ceil(BLOCK_BYTES as usize);
-        let (mut data, differing) = self.file.read(offset / BLOCK_BYTES, count)?;
-        data.truncate(length);
+    /// The next chunk, even if it is damaged.
+    pub(super) fn next_chunk(&mut self, repair: bool) -> io::Result<Option<Chunk>> {
+        if self.offset >= self.size {
+            return Ok(None);
+        }
+        let number = self.offset / CHUNK_BYTES as u64;
+        self.offset += CHUNK_BYTES as u64;
+        let chunk = self.read(number)?;
+        if chunk.damaged.is_empty() || !repair {
+            return Ok(Some(chunk));
+        }
+        let is_lost = self
+            .view
+            .files
+            .check(self.id, number)?
+            .is_some_and(|left| left.is_lost);
+        self.file = self.view.reader(self.id)?;
+        Ok(Some(Chunk {
+            is_lost,
+            ..self.read(number)?
+        }))
+    }
+
+    fn read(&self, chunk: u64) -> io::Result<Chunk> {
+        let (first, mut found) = (
+            chunk * CHUNK_BLOCKS,
+            read_chunk(&self.file, self.size, chunk)?,
+        );
+        let with_entry = |block: &u64| (*block, found.entries[(block - first) as usize]);
+        let mut damaged: BTreeMap<_, _> = found.differing.iter().map(with_entry).collect();
         // After the read: a block that changed before or during it has a copy by now.
         let saved = self.view.saved.lock();
         saved.check()?;
-        // The last block also changes without a copy, when the file grows.
-        let has_changed = |block: &u64| {
-            saved.files.get(&self.id).is_some_and(|original| {
-                original.blocks.contains_key(block) || *block == self.size / BLOCK_BYTES
-            })
-        };
-        if let Some(block) = differing.into_iter().find(|block| !has_changed(block)) {
-            return Err(self.file.damage(block));
+        if let (Some(original), Some(copies)) = (saved.files.get(&self.id), saved.blocks.clone()) {
+            let changed = original.blocks.range(first..first + CHUNK_BLOCKS);
+            let changed: Vec<_> = changed.map(|(block, copy)| (*block, *copy)).collect();
+            drop(saved);
+            for (block, (copy, is_intact)) in changed {
+                let bytes = &mut found.bytes[((block - first) * BLOCK_BYTES) as usize..];
+                copies.read_exact_at(&mut bytes[..BLOCK_BYTES as usize], copy * BLOCK_BYTES)?;
+                match is_intact {
+                    true => damaged.remove(&block),
+                    false => damaged.insert(block, INVALID),
+                };
+            }
         }
-        let (Some(original), Some(copies)) = (saved.files.get(&self.id), saved.blocks.clone())
-        else {
-            return Ok(data.into());
-        };
-        let blocks = offset / BLOCK_BYTES..(offset + length as u64).div_ceil(BLOCK_BYTES);
-        let changed = original.blocks.range(blocks);
-        let changed: Vec<_> = changed.map(|(block, copy)| (*block, *copy)).collect();
-        drop(saved);
-        for (block, copy) in changed {
-            let start = (block * BLOCK_BYTES - offset) as usize;
-            let end = length.min(start + BLOCK_BYTES as usize);
-            copies.read_exact_at(&mut data[start..end], copy * BLOCK_BYTES)?;
-        }
-        Ok(data.into())
+        found
+            .bytes
+            .truncate((self.size - first * BLOCK_BYTES).min(CHUNK_BYTES as u64) as usize);
+        Ok(Chunk {
+            bytes: found.bytes.into(),
+            damaged,
+            is_lost: false,
+        })
     }
+}
+
+#[derive(Default)]
+pub(super) struct Chunk {
+    pub(super) bytes: Bytes,
+    /// The damaged blocks, with the checksums that they should have.
+    pub(super) damaged: BTreeMap<u64, Entry>,
+    is_lost: bool,
 }
 
 impl Iterator for FileView {
     type Item = io::Result<Bytes>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let offset = self.offset;
-        let length = (self.size - offset).min(CHUNK_BYTES as u64);
-        self.offset += length;
-        (length > 0).then(|| self.read(offset, length as usize))
+        let (file, chunk) = (self.id, self.offset / CHUNK_BYTES as u64);
+        let intact = |Chunk {
+                          bytes,
+                          damaged,
+                          is_lost,
+                      }| match damaged.is_empty() {
+            true => Ok(bytes),
+            false => Err(Damaged {
+                file,
+                chunk,
+                is_lost,
+            }
+            .into()),
+        };
+        Some(self.next_chunk(true).transpose()?.and_then(intact))
     }
 }
 

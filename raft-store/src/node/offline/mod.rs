@@ -16,6 +16,7 @@ use raft::{GetEntriesContext, Storage as _};
 
 use super::core::broken;
 use super::dir::{DataDir, Identity};
+use super::files::{Replayed, changes};
 use super::snapshot::{self, Loaded, SnapshotFormat};
 use super::stage::{self, Steps};
 use super::start::{Founded, Recovered, found, read_member};
@@ -23,9 +24,11 @@ use super::{Files, change};
 use crate::command::Command;
 use crate::config::{Config, Start};
 use crate::error::OpenError;
+use crate::file::FileId;
 use crate::kv::{KeyRange, Revision};
+use crate::machine::Machine;
 use crate::member::{Alarm, Member};
-use crate::mvcc::{State, StateHash};
+use crate::mvcc::{Outcome, State, StateHash};
 use crate::txn::{RangeRequest, Txn};
 
 /// Bytes of log entries in memory at a time while they are replayed.
@@ -230,12 +233,39 @@ pub fn force_new_group_with(
     force_in_steps(data_dir, skip_revisions, record, &stage::uninterrupted)
 }
 
-fn force_in_steps(
-    data_dir: &Path,
-    skip_revisions: u64,
-    record: fn(u64, u64) -> Txn,
-    steps: Steps<'_>,
-) -> Result<NewGroup, OpenError> {
+/// The keys that [`force_new_group`] would keep, and the files that would be damaged. The member stays in its group.
+///
+/// # Errors
+/// As there.
+pub fn check_member(data_dir: &Path) -> Result<(Machine, Vec<FileId>), OpenError> {
+    let mut replayed = Replayed::default();
+    let member = replay_log(data_dir, &mut |_, _, command, outcome| {
+        changes(command, outcome)
+            .iter()
+            .for_each(|op| replayed.add(op));
+        Ok(())
+    })?;
+    let damaged = member
+        .files
+        .map(|files| files.damaged_after(&replayed))
+        .transpose();
+    let damaged = damaged.map_err(OpenError::io("checking the files in", data_dir))?;
+    Ok((Machine(member.state), damaged.unwrap_or_default()))
+}
+
+/// A member with its whole log applied.
+struct Survivor {
+    dir: DataDir,
+    identity: Identity,
+    state: State,
+    files: Option<Files>,
+    uncommitted: u64,
+}
+
+/// Gets each command of a member with files, with its index and outcome.
+type OnCommand<'a> = &'a mut dyn FnMut(&Files, u64, &Command, &Outcome) -> io::Result<()>;
+
+fn replay_log(data_dir: &Path, on_command: OnCommand<'_>) -> Result<Survivor, OpenError> {
     let nobody = || OpenError::Config {
         what: format!(
             "{} is not a member's data directory, so no cluster can be recovered from it",
@@ -279,7 +309,7 @@ fn force_in_steps(
             )
             .map_err(unreadable)?;
         for entry in &entries {
-            replay_with_files(&mut state, files.as_ref(), entry).map_err(|what| {
+            replay_with_files(&mut state, files.as_ref(), entry, on_command).map_err(|what| {
                 OpenError::Corrupt {
                     file: dir.log(),
                     what: format!("entry {}: {what}", entry.index),
@@ -292,12 +322,36 @@ fn force_in_steps(
             .ok_or_else(|| OpenError::Stopped(broken(format!("entry {next} is not in the log"))))?;
     }
     let uncommitted = last - log.committed().min(last);
+    Ok(Survivor {
+        dir,
+        identity,
+        state,
+        files,
+        uncommitted,
+    })
+}
+
+fn force_in_steps(
+    data_dir: &Path,
+    skip_revisions: u64,
+    record: fn(u64, u64) -> Txn,
+    steps: Steps<'_>,
+) -> Result<NewGroup, OpenError> {
+    let Survivor {
+        dir,
+        identity,
+        mut state,
+        files,
+        uncommitted,
+    } = replay_log(data_dir, &mut |files, index, command, outcome| {
+        files.lock().apply_command(index, command, outcome)
+    })?;
     if let Some(files) = files {
-        let synced = files.sync(&false.into());
+        let synced = files
+            .restore_sizes()
+            .and_then(|()| files.sync(0, &false.into()));
         synced.map_err(OpenError::io("replaying the log in", data_dir))?;
     }
-    // It holds files that are about to be replaced.
-    drop(log);
 
     let founded = sole(&identity, &state);
     let recorded = state.apply(&record(identity.cluster_id, founded.identity.cluster_id));
@@ -343,13 +397,14 @@ fn sole(identity: &Identity, state: &State) -> Founded {
 /// Applies an entry as a member does, committed or not.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) fn replay(state: &mut State, entry: &Entry) -> Result<(), String> {
-    replay_with_files(state, None, entry)
+    replay_with_files(state, None, entry, &mut |_, _, _, _| Ok(()))
 }
 
 fn replay_with_files(
     state: &mut State,
     files: Option<&Files>,
     entry: &Entry,
+    on_command: OnCommand<'_>,
 ) -> Result<(), String> {
     if entry.data.is_empty() {
         return Ok(());
@@ -358,7 +413,7 @@ fn replay_with_files(
         let command = Command::decode(&entry.data).map_err(|error| error.to_string())?;
         let outcome = state.apply_command(&command);
         if let Some(files) = files {
-            let applied = files.lock().apply_command(&command, &outcome);
+            let applied = on_command(files, entry.index, &command, &outcome);
             applied.map_err(|error| format!("writing its files: {error}"))?;
         }
     } else {

@@ -3,12 +3,14 @@
 use std::io::{self, Write};
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 
 use bytes::Bytes;
 
 use super::writer::Writer;
 use super::{BLOCK_BYTES, Meta, etcd};
+use crate::file::FileId;
 use crate::mvcc::State;
 use crate::node::{Frozen, files};
 
@@ -18,6 +20,7 @@ pub struct Backup {
     source: Option<Source>,
     bytes_about: u64,
     chunks: Option<Receiver<io::Result<Bytes>>>,
+    damaged: Arc<OnceLock<Vec<FileId>>>,
 }
 
 /// The content to stream, by format.
@@ -31,6 +34,7 @@ impl Backup {
         Self {
             bytes_about: content.state.db_bytes() as u64,
             source: Some(Source::Own(meta, content)),
+            damaged: Arc::default(),
             chunks: None,
         }
     }
@@ -40,6 +44,7 @@ impl Backup {
         Self {
             bytes_about: state.db_bytes() as u64,
             source: Some(Source::Etcd(state)),
+            damaged: Arc::default(),
             chunks: None,
         }
     }
@@ -49,7 +54,13 @@ impl Backup {
         self.bytes_about
     }
 
-    fn start(source: Source) -> io::Result<Receiver<io::Result<Bytes>>> {
+    /// After the last chunk: the files with damage that could not be repaired. They are restored as damaged.
+    pub fn damaged_files(&self) -> &[FileId] {
+        self.damaged.get().map_or(&[], Vec::as_slice)
+    }
+
+    fn start(&self, source: Source) -> io::Result<Receiver<io::Result<Bytes>>> {
+        let damaged = self.damaged.clone();
         let (sender, chunks) = mpsc::sync_channel(2);
         thread::Builder::new()
             .name("raft-backup".to_owned())
@@ -58,7 +69,7 @@ impl Backup {
                     sender: sender.clone(),
                     chunk: Vec::new(),
                 };
-                let written = write(&source, out);
+                let written = write(&source, out, &damaged);
                 if let Err(error) = written {
                     // Fails if the receiver is gone, which is what stopped the writing.
                     let _ = sender.send(Err(error));
@@ -68,11 +79,12 @@ impl Backup {
     }
 }
 
-fn write(source: &Source, mut out: Chunks) -> io::Result<()> {
+fn write(source: &Source, mut out: Chunks, damaged: &OnceLock<Vec<FileId>>) -> io::Result<()> {
     match source {
         Source::Own(meta, Frozen { state, files }) => {
             if let Some(view) = files {
-                files::pack(view, &mut out)?;
+                let found = files::pack(view, meta.position.index > 0, &mut out)?;
+                damaged.get_or_init(|| found);
             }
             let cancelled = AtomicBool::new(false);
             let mut writer = Writer::new(out, &cancelled);
@@ -91,7 +103,7 @@ impl Iterator for Backup {
 
     fn next(&mut self) -> Option<Self::Item> {
         if let Some(source) = self.source.take() {
-            match Self::start(source) {
+            match self.start(source) {
                 Ok(chunks) => self.chunks = Some(chunks),
                 Err(error) => return Some(Err(error)),
             }

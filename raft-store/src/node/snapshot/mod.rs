@@ -181,6 +181,14 @@ pub(super) fn read(path: &Path) -> Result<Loaded, OpenError> {
     })
 }
 
+/// Checks a snapshot's checksums.
+pub(super) fn verify(path: &Path) -> Result<(), OpenError> {
+    let (file, bytes) = open(path)?;
+    Reader::new(BufReader::new(file), bytes)
+        .verify()
+        .map_err(|why| refused(path, why))
+}
+
 /// Reads a backup of this store or of etcd.
 pub(super) fn read_backup(path: &Path) -> Result<Loaded, OpenError> {
     let (mut file, bytes) = open(path)?;

@@ -59,7 +59,14 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    pub(super) fn read_state(&mut self) -> Result<Contents, Unreadable> {
+    /// Checks every block without building the state.
+    pub(super) fn verify(&mut self) -> Result<(), Unreadable> {
+        self.format()?;
+        while !matches!(self.block()?, proto::Kind::End(_)) || self.left > 0 {}
+        Ok(())
+    }
+
+    fn format(&mut self) -> Result<u32, Unreadable> {
         let corrupt = |what: &str| Err(Unreadable::Corrupt(what.to_owned()));
         if &self.array::<8>()? != MAGIC {
             return corrupt("it has no valid snapshot header");
@@ -72,6 +79,12 @@ impl<R: Read> Reader<R> {
         if !(FORMAT_FIRST..=FORMAT).contains(&format) {
             return Err(Unreadable::Format(format));
         }
+        Ok(format)
+    }
+
+    pub(super) fn read_state(&mut self) -> Result<Contents, Unreadable> {
+        let corrupt = |what: &str| Err(Unreadable::Corrupt(what.to_owned()));
+        let format = self.format()?;
         let proto::Kind::Head(head) = self.block()? else {
             return corrupt("its first block is not a header");
         };
