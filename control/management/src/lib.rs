@@ -89,11 +89,29 @@ pub fn relay_reply(caller: Caller, response: Response) -> Response {
 pub fn respond<T: serde::Serialize>(result: anyhow::Result<T>) -> Response {
     match result {
         Ok(value) => Json(value).into_response(),
-        Err(error) => failure(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            &describe::sentence(&error),
-        ),
+        Err(error) => failure_or_unavailable(StatusCode::INTERNAL_SERVER_ERROR, &error),
     }
+}
+
+/// The response for an error: 503 if it was caused by an unavailable store, and otherwise `code`.
+pub fn failure_or_unavailable(code: StatusCode, error: &anyhow::Error) -> Response {
+    let unavailable = StatusCode::SERVICE_UNAVAILABLE;
+    let is_unavailable = error.chain().any(|cause| match cause.downcast_ref() {
+        Some(kube::Error::Api(status)) => unavailable == status.code,
+        _ => matches!(cause.downcast_ref(), Some(ApiFailure(error)) if unavailable == error.code),
+    });
+    let code = if is_unavailable { unavailable } else { code };
+    failure(code, &describe::sentence(error))
+}
+
+/// An error of the API server or its store, which is displayed without the API's reason code.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.message)]
+struct ApiFailure(ApiError);
+
+/// Converts an error of the API server or its store, so that a response can have its status code.
+pub fn api_error(error: impl Into<ApiError>) -> anyhow::Error {
+    ApiFailure(error.into()).into()
 }
 
 pub fn failure(code: StatusCode, message: &str) -> Response {

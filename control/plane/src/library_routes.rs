@@ -7,11 +7,13 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{self, Next};
 use axum::response::Response;
-use euston_apiserver::MASTERS;
+use euston_access::user::AUTHENTICATED;
 use euston_apiserver::routes::{Access, Caller, Flow, Route, Routes};
+use euston_apiserver::{ApiError, MASTERS};
 use euston_heartbeat::HeartbeatService;
 use euston_images::Registry;
 use euston_join::{JoinService, MachineName};
+use euston_management::api_failure;
 use euston_tls::PeerIdentity;
 use http::Method;
 
@@ -36,6 +38,8 @@ pub(crate) fn join(service: &JoinService) -> Routes {
         route(Method::POST, "renew", "node.renew"),
         route(Method::POST, "recover", "node.recover"),
         route(Method::POST, "join/server", "member.join"),
+    ];
+    let administration = [
         route(Method::GET, "members", "member.list"),
         route(Method::DELETE, "members/{name}", "member.remove"),
         route(Method::POST, "members/{name}/promote", "member.promote"),
@@ -45,7 +49,20 @@ pub(crate) fn join(service: &JoinService) -> Routes {
         route(Method::DELETE, "alarms", "alarm.disarm"),
     ];
     let router = service.router().layer(middleware::from_fn(audit_machine));
-    mount(&router, routes)
+    let restricted = service.router().layer(middleware::from_fn(forbid_tokens));
+    mount(&router, routes).merge(mount(&restricted, administration))
+}
+
+/// The join service knows only certificates, and would take a user with a token to be unauthenticated.
+async fn forbid_tokens(caller: Caller, request: Request, next: Next) -> Response {
+    if caller.user().is_in(AUTHENTICATED) && request.extensions().get::<PeerIdentity>().is_none() {
+        let why = format!("this requires a client certificate of the group {MASTERS}");
+        return api_failure(ApiError {
+            message: why,
+            ..ApiError::forbidden_path("")
+        });
+    }
+    next.run(request).await
 }
 
 /// Records the name of a joining machine, which is in the request's body.

@@ -97,10 +97,16 @@ const SERVER: &[(&str, &str, Open)] = &[
     ("DELETE", "/euston/v1/members/victim", Administrator),
     ("POST", "/euston/v1/members/victim/lead", Administrator),
     ("POST", "/euston/v1/members/victim/promote", Administrator),
+    ("POST", "/euston/v1/members/victim/removal", Administrator),
+    ("POST", "/euston/v1/data-verification", Administrator),
     ("POST", "/euston/v1/members/victim/replace", Administrator),
     ("GET", "/euston/v1/retired/1", Anonymous),
     ("GET", "/euston/v1/servers", Node),
     ("GET", "/euston/v1/snapshot", Administrator),
+    ("GET", "/euston/v1/status", Administrator),
+    ("GET", "/euston/v1/status/local", Administrator),
+    ("GET", "/euston/v1/status/servers", Administrator),
+    ("GET", "/readyz/replication", Account),
     ("GET", "/euston/v1/trust", Anonymous),
     (
         "GET PUT",
@@ -149,6 +155,7 @@ const NODE: &[(&str, &str, Open)] = &[
     ("GET POST", "/proxy/default/victim/80/", Administrator),
     ("GET POST", "/proxy/default/victim/80/path", Administrator),
     ("GET", "/stats/summary", Administrator),
+    ("GET", "/stats/health", Administrator),
     ("GET", "/stats/traffic", Administrator),
     ("GET", "/stats/history", Administrator),
     ("GET POST", "/tunnel/http", Node),
@@ -556,7 +563,11 @@ async fn every_route_refuses_callers_without_the_right() {
                 }
             })
             .await;
-            let is_wrong = matches!(status, 401 | 403) != (caller.level < probe.open);
+            let is_about_members = ["/v1/members", "/v1/alarms"]
+                .iter()
+                .any(|path| probe.url.contains(path));
+            let is_wrong = matches!(status, 401 | 403) != (caller.level < probe.open)
+                || (is_about_members && caller.level == Account && status != 403);
             is_wrong.then(|| {
                 format!(
                     "{:?}: {} {} returned {status}",

@@ -155,6 +155,23 @@ async fn servers_change_their_address_and_report_health_without_quorum() {
     assert_eq!(list["leader"], Value::Null);
     assert_eq!(metric(&client, "etcd_server_has_leader").await, 0.0);
     assert_eq!(metric(&client, &active).await, 0.0);
+
+    let removal = site.euston("s1", &["member", "remove", "s3"]);
+    crate::harness::site::assert_fails(&removal, "the store has no quorum");
+    let kubectl = site.kubectl("s1");
+    let export = euston_backup::volume_transfer::claim_path("default", "data");
+    std::thread::scope(|scope| {
+        for request in [
+            format!("get --raw {export}/files"),
+            "create -f - --raw /euston/v1/encryption/rotate".to_owned(),
+        ] {
+            let kubectl = &kubectl;
+            scope.spawn(move || {
+                let error = kubectl.run(&format!("{request} -v=6"), "").unwrap_err();
+                assert!(error.contains("503 Service Unavailable"), "{error}");
+            });
+        }
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use euston_apiserver::ApiError;
 use euston_apiserver::routes::{Access, Caller, Flow, Right, Route, Routes};
 use euston_machine::describe;
-use euston_management::{api_failure, failure, stream_reply};
+use euston_management::{api_failure, failure, failure_or_unavailable, stream_reply};
 use euston_shares::{Pool, Tenant};
 use futures::{StreamExt, TryStreamExt};
 use http::header::CONTENT_TYPE;
@@ -101,7 +101,7 @@ fn check(caller: &Caller, usage: Use) -> Result<(), ApiError> {
 }
 
 fn refused(error: &anyhow::Error) -> Response {
-    failure(StatusCode::UNPROCESSABLE_ENTITY, &describe::sentence(error))
+    failure_or_unavailable(StatusCode::UNPROCESSABLE_ENTITY, error)
 }
 
 async fn export(State(transfers): State<Transfers>, caller: Caller) -> Result<Response, Response> {

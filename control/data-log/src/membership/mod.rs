@@ -3,9 +3,12 @@
 //! ```text
 //! /euston/data-log/group            Group: written at the first use of a database, and after a restore
 //! /euston/data-log/servers/SERVER   Seat: written by every server that supports the data log
+//! /euston/data-log/leaving          the server that is being removed; see `departure`
 //! ```
-//! Both name the cluster, so those that a restore has copied are recognized as old.
+//! The first two name the cluster, so those that a restore has copied are recognized as old.
 
+pub(crate) mod departure;
+pub(crate) mod offline;
 pub(crate) mod plan;
 
 use std::collections::BTreeMap;
@@ -17,6 +20,7 @@ use crate::directory::ServerId;
 
 pub(crate) const PREFIX: &str = "/euston/data-log/";
 const GROUP: &str = "/euston/data-log/group";
+const LEAVING: &str = "/euston/data-log/leaving";
 const SEATS: &str = "/euston/data-log/servers/";
 
 #[derive(Clone, PartialEq, Message)]
@@ -75,6 +79,8 @@ pub(crate) struct Roster {
     pub(crate) stored_group: Option<Group>,
     /// Those of this cluster.
     pub(crate) seats: BTreeMap<u64, Seat>,
+    /// The server that is being removed.
+    pub(crate) leaving: Option<u64>,
     revisions: BTreeMap<String, Revision>,
 }
 
@@ -105,6 +111,7 @@ impl Roster {
             servers: control.members(),
             stored_group: None,
             seats: BTreeMap::new(),
+            leaving: None,
             revisions: BTreeMap::new(),
         };
         for kv in found.kvs {
@@ -114,6 +121,9 @@ impl Roster {
                 .map(|id| u64::from_str_radix(id, 16));
             if key == GROUP {
                 roster.stored_group = Group::decode(kv.value).ok();
+            } else if key == LEAVING {
+                let mut servers = roster.servers.iter().map(|server| server.id);
+                roster.leaving = servers.find(|id| kv.value == member_name(*id));
             } else if let (Some(Ok(server)), Ok(seat)) = (server, Seat::decode(kv.value))
                 && seat.cluster == status.cluster_id
             {
@@ -128,6 +138,12 @@ impl Roster {
     pub(crate) fn group(&self) -> Option<&Group> {
         let group = self.stored_group.as_ref();
         group.filter(|group| group.cluster == self.me.cluster)
+    }
+
+    /// The servers that may get a member.
+    pub(crate) fn staying(&self) -> impl Iterator<Item = &Member> {
+        let servers = self.servers.iter();
+        servers.filter(|server| Some(server.id) != self.leaving)
     }
 
     pub(crate) fn seat(&self, server: u64) -> Seat {

@@ -70,7 +70,7 @@ fn is_founder(roster: &Roster, server: u64) -> bool {
 
 /// The first members of a new group: the voters.
 pub(crate) fn founders(roster: &Roster) -> Vec<Founder> {
-    let voters = roster.servers.iter().filter(|server| !server.learner);
+    let voters = roster.staying().filter(|server| !server.learner);
     let founder = |server: &Member| Founder {
         server: server.id,
         peer_urls: server.peer_urls.clone(),
@@ -126,7 +126,7 @@ pub(crate) fn next_change(roster: &Roster, members: &[Member]) -> Option<Change>
     if let Some(unused) = members.iter().find(|member| !used.contains(&member.id)) {
         return Some(Change::RemoveMember(unused.id));
     }
-    for server in roster.servers.iter().filter(|one| member_of(one).is_none()) {
+    for server in roster.staying().filter(|one| member_of(one).is_none()) {
         match roster.seat(server.id).stage() {
             Stage::Requested => {
                 return Some(Change::AddMember(server.id, server.peer_urls.clone()));

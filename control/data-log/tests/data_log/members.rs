@@ -4,6 +4,7 @@ use std::fs;
 
 use euston_data::Error;
 use euston_data::log::{Acquire, Call, Confirm};
+use euston_data_log::Departure;
 
 use crate::cluster::{Owner, Site, name, retried, until};
 
@@ -134,4 +135,22 @@ async fn the_log_is_not_created_during_an_upgrade_or_for_a_stranger() {
             .unwrap()
             .must_wait
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_server_leaves_at_a_time_and_gets_no_new_member() {
+    let (site, name) = (Site::new(41), name("app.default"));
+    let servers = site.start(3).await;
+    let (control, data) = (&servers[0].control, &servers[0].data);
+    let [second, third] = [1, 2].map(|index| servers[index].control.status().member_id);
+    let begin = async |id| until("a response", async || Departure::begin(control, id).await).await;
+    let departure = begin(third).await.unwrap();
+    assert!(begin(second).await.is_none());
+
+    Owner::take(&servers[0], "a", &name).await;
+    // Without the record, the leader would add the third server during this join.
+    let _fourth = site.join(3, &servers[0]).await;
+    assert!(!data.has_joined(third));
+    departure.cancel(control).await;
+    servers[2].joined().await;
 }

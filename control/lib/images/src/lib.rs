@@ -46,9 +46,9 @@ pub use layout::{Layout, LayoutError};
 pub use package::Package;
 pub use reference::{Reference, ReferenceError, Version};
 pub use registry::{
-    AutoPruner, BlobStream, Catalog, CatalogError, HttpPeers, ImageNames, Limits, NoPeers,
-    OpenError, PeerBody, PeerError, PruneError, Registry, RegistryPeers, Stored, Swap, Usage,
-    UsageError,
+    AutoPruner, BlobStream, Catalog, CatalogError, HttpPeers, ImageNames, Inventory, Limits,
+    NoPeers, OpenError, PeerBody, PeerError, PruneError, Registry, RegistryPeers, Stored, Swap,
+    Usage, UsageError,
 };
 pub use requirements::{ImageRequirements, world};
 pub use spin::SpinBundle;

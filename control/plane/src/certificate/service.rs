@@ -14,7 +14,7 @@ use euston_apiserver::encryption::Encryption;
 use euston_apiserver::routes::{Access, Caller, Flow, Route, Routes};
 use euston_client::Api;
 use euston_machine::describe;
-use euston_management::{RESTART_WAIT, failure, query, respond, until_connected};
+use euston_management::{RESTART_WAIT, api_error, failure, query, respond, until_connected};
 use euston_tls::{Certificate, HttpsClient, PeerCertificate, Phase, Rotation};
 use futures::StreamExt;
 use http::{Method, StatusCode};
@@ -213,7 +213,8 @@ impl Service {
         let found = self
             .encryption
             .read(&self.store, KeyRange::key(KEY))
-            .await?;
+            .await
+            .map_err(api_error)?;
         // After a restore, the store may be older than the CA's files, or belong to another CA.
         let Some(entry) = found.first() else {
             return Ok((authority.rotation(), 0));
@@ -237,7 +238,12 @@ impl Service {
             success: vec![op],
             failure: Vec::new(),
         };
-        Ok(self.encryption.txn(&self.store, txn).await?.succeeded)
+        Ok(self
+            .encryption
+            .txn(&self.store, txn)
+            .await
+            .map_err(api_error)?
+            .succeeded)
     }
 
     /// The namespaces whose pods are not yet given the CA `new`.

@@ -3,16 +3,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use axum::Json;
 use axum::extract::State;
 use axum::handler::Handler;
 use axum::response::IntoResponse;
-use euston_apiserver::ApiError;
 use euston_apiserver::encryption::{Encryption, WrappingKeyId};
 use euston_apiserver::routes::{Access, Flow, Route, Routes};
 use euston_machine::describe;
-use euston_management::{RESTART_WAIT, failure, query, respond, until_connected};
+use euston_management::{RESTART_WAIT, api_error, failure, query, respond, until_connected};
 use euston_tls::HttpsClient;
 use http::{Method, StatusCode};
 use raft_store::{Member, Store};
@@ -99,13 +98,17 @@ impl Service {
     /// This server's wrapping keys, once it has applied all earlier writes.
     async fn keys(&self) -> anyhow::Result<Vec<WrappingKeyId>> {
         self.provider_keys.reload().await?;
-        self.store.read_index().await?;
+        self.store.read_index().await.map_err(api_error)?;
         Ok(self.encryption.wrapping_keys())
     }
 
     /// Waits up to `wait` for servers that do not accept connections.
     async fn report(&self, wait: Duration) -> anyhow::Result<Report> {
-        let status = self.encryption.status(&self.store).await.map_err(message)?;
+        let status = self
+            .encryption
+            .status(&self.store)
+            .await
+            .map_err(api_error)?;
         let server = |member: Member| async move {
             let keys = match self.is_local(&member) {
                 true => self.keys().await,
@@ -139,16 +142,16 @@ impl Service {
         };
         let migration = match migration {
             Err(refusal) if refusal.code < 500 => return Ok(Err(refusal.message)),
-            migration => migration.map_err(message)?,
+            migration => migration.map_err(api_error)?,
         };
         if let Some(migration) = migration {
             let steps = async move {
-                let revision = migration.rewrite().await.map_err(message)?;
+                let revision = migration.rewrite().await.map_err(api_error)?;
                 // Lets every server catch up first. One that a compaction overtakes ends its clients' watches.
                 self.report(RESTART_WAIT).await?;
-                migration.compact(revision).await.map_err(message)?;
+                migration.compact(revision).await.map_err(api_error)?;
                 self.scrub_all().await?;
-                migration.complete().await.map_err(message)
+                migration.complete().await.map_err(api_error)
             };
             steps
                 .await
@@ -221,9 +224,4 @@ fn name(member: &Member) -> String {
         true => format!("{:x}", member.id),
         false => member.name.clone(),
     }
-}
-
-/// Without the API's reason code.
-fn message(error: ApiError) -> anyhow::Error {
-    anyhow!(error.message)
 }

@@ -1,11 +1,14 @@
 //! Adapts the store's group of members for the join service.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use euston_join::{Alarm, AlarmList, Group, GroupError, GroupId, Member, MemberList, MemberStatus};
 use raft_store::{DiskSpace, Error, Store};
 use tokio::time::{sleep, timeout};
+
+use super::removal::Removals;
 
 /// How long a listing waits for the group to confirm it. After that, it shows the local state.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
@@ -15,29 +18,25 @@ const POLL: Duration = Duration::from_millis(10);
 const RECONNECT_WITHIN: Duration = Duration::from_secs(3);
 
 /// The group that a store is a member of, and the data log, whose members follow it.
-pub(super) struct StoreGroup(pub(super) Store, pub(super) euston_data_log::Service);
+pub(super) struct StoreGroup {
+    pub(super) store: Store,
+    pub(super) data: euston_data_log::Service,
+    /// `None` in a cluster that never has a second server.
+    pub(super) removals: Option<Arc<Removals>>,
+}
 
 impl StoreGroup {
     /// Brings the local state up to date if the group responds in time, and returns whether it did.
     async fn confirm(&self) -> bool {
         matches!(
-            timeout(CONFIRM_WITHIN, self.0.read_index()).await,
+            timeout(CONFIRM_WITHIN, self.store.read_index()).await,
             Ok(Ok(_))
         )
     }
 
-    /// Before a server is removed and exits, because the data log may need it for a quorum until then.
-    async fn leave_data_log(&self, server: GroupId) -> Result<(), GroupError> {
-        if !self.1.is_created() {
-            return Ok(());
-        }
-        let removed = self.1.remove_server(server.0).await;
-        removed.map_err(|error| GroupError::Unavailable(error.to_string()))
-    }
-
     /// Compacts all history if the store exceeds its quota: deleted objects count until then.
     async fn fit_quota(&self) -> Result<(), GroupError> {
-        let (store, quota) = (&self.0, self.0.quota_bytes());
+        let (store, quota) = (&self.store, self.store.quota_bytes());
         if quota == 0 || store.status().db_bytes <= quota {
             return Ok(());
         }
@@ -64,18 +63,18 @@ impl StoreGroup {
 #[async_trait]
 impl Group for StoreGroup {
     fn cluster_id(&self) -> GroupId {
-        GroupId(self.0.status().cluster_id)
+        GroupId(self.store.status().cluster_id)
     }
 
     async fn members(&self) -> Result<Vec<Member>, GroupError> {
-        self.0.read_index().await.map_err(group_error)?;
-        Ok(self.0.members().into_iter().map(member).collect())
+        self.store.read_index().await.map_err(group_error)?;
+        Ok(self.store.members().into_iter().map(member).collect())
     }
 
     async fn overview(&self) -> Result<MemberList, GroupError> {
         let confirmed = self.confirm().await;
-        let (statuses, full) = (self.0.member_statuses(), self.1.full_servers());
-        let mut members: Vec<Member> = self.0.members().into_iter().map(member).collect();
+        let (statuses, full) = (self.store.member_statuses(), self.data.full_servers());
+        let mut members: Vec<Member> = self.store.members().into_iter().map(member).collect();
         for member in &mut members {
             if let Some(status) = statuses.iter().find(|status| status.id == member.id.0) {
                 member.reachable = Some(status.reachable);
@@ -97,8 +96,8 @@ impl Group for StoreGroup {
 
     async fn alarms(&self) -> Result<AlarmList, GroupError> {
         self.confirm().await;
-        let members = self.0.members();
-        let alarms = self.0.alarms().into_iter().map(|(id, alarm)| {
+        let members = self.store.members();
+        let alarms = self.store.alarms().into_iter().map(|(id, alarm)| {
             let member = members.iter().find(|member| member.id == id);
             Alarm {
                 id: GroupId(id),
@@ -110,57 +109,60 @@ impl Group for StoreGroup {
             }
         });
         Ok(AlarmList {
-            size_bytes: self.0.status().db_bytes,
-            quota_bytes: self.0.quota_bytes(),
+            size_bytes: self.store.status().db_bytes,
+            quota_bytes: self.store.quota_bytes(),
             alarms: alarms.collect(),
         })
     }
 
     async fn disarm(&self) -> Result<(), GroupError> {
-        self.0.read_index().await.map_err(group_error)?;
-        for (member, alarm) in self.0.alarms() {
+        self.store.read_index().await.map_err(group_error)?;
+        for (member, alarm) in self.store.alarms() {
             self.fit_quota().await?;
-            let cleared = self.0.alarm(alarm, member, false).await;
+            let cleared = self.store.alarm(alarm, member, false).await;
             cleared.map_err(group_error)?;
         }
         Ok(())
     }
 
     fn leader(&self) -> Option<GroupId> {
-        self.0.status().leader.map(GroupId)
+        self.store.status().leader.map(GroupId)
     }
 
     async fn add_learner(&self, peer_url: &str) -> Result<Member, GroupError> {
         let urls = vec![peer_url.to_owned()];
-        let added = self.0.member_add(urls, true).await;
+        let added = self.store.member_add(urls, true).await;
         added.map(member).map_err(group_error)
     }
 
     async fn promote(&self, id: GroupId) -> Result<(), GroupError> {
-        if !self.1.has_joined(id.0) {
+        if !self.data.has_joined(id.0) {
             let why = "the server is still receiving the data log: try again when it has it";
             return Err(GroupError::Refused(why.to_owned()));
         }
-        self.0.member_promote(id.0).await.map_err(group_error)
+        self.store.member_promote(id.0).await.map_err(group_error)
     }
 
     async fn remove(&self, id: GroupId) -> Result<(), GroupError> {
-        self.leave_data_log(id).await?;
-        self.0.member_remove(id.0).await.map_err(group_error)
+        match &self.removals {
+            Some(removals) => removals.within_request(id.0, None).await.map(drop),
+            None => self.store.member_remove(id.0).await.map_err(group_error),
+        }
     }
 
     async fn replace(&self, gone: GroupId, peer_url: &str) -> Result<Member, GroupError> {
-        let urls = vec![peer_url.to_owned()];
-        self.leave_data_log(gone).await?;
-        let replaced = self.0.member_replace(gone.0, urls).await;
-        replaced.map(member).map_err(group_error)
+        let only = || GroupError::Refused("the only server cannot be replaced".to_owned());
+        let removals = self.removals.as_ref().ok_or_else(only)?;
+        let successor = removals.within_request(gone.0, Some(peer_url.to_owned()));
+        let removed = || GroupError::NotFound(format!("the member {gone} was removed meanwhile"));
+        successor.await?.map(member).ok_or_else(removed)
     }
 
     async fn move_leader(&self, to: GroupId) -> Result<(), GroupError> {
         // The leader accepts no write during a transfer, so one that cannot succeed must not start.
         let is_lost = |status: &raft_store::MemberStatus| status.id == to.0 && !status.reachable;
         let reachable = async {
-            while self.0.member_statuses().iter().any(is_lost) {
+            while self.store.member_statuses().iter().any(is_lost) {
                 sleep(POLL).await;
             }
         };
@@ -168,7 +170,7 @@ impl Group for StoreGroup {
             let why = "that server is unreachable; choose a healthy one from `euston member list`";
             return Err(GroupError::Refused(why.to_owned()));
         }
-        self.0.move_leader(to.0).await.map_err(group_error)
+        self.store.move_leader(to.0).await.map_err(group_error)
     }
 }
 

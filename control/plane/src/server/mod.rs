@@ -9,6 +9,7 @@ mod member;
 mod node;
 mod operations;
 mod readiness;
+pub mod removal;
 pub mod retirement;
 
 pub use boot::{Origin, Server, start};

@@ -17,6 +17,7 @@ use raft_store::Store;
 use super::config::Config;
 use super::group::StoreGroup;
 use super::member::Member;
+use super::removal::{self, Removals, Sources};
 use super::retirement;
 use crate::library_routes;
 use crate::plane::{Parts, Pki, Plane};
@@ -39,10 +40,18 @@ pub(super) fn open_pki(
     Ok(pki)
 }
 
-/// The routes through which machines join the cluster of `store`, and those of `euston member`.
+/// The routes through which agents join a cluster that never has a second server, and those of `euston member`.
 pub fn join_routes(pki: &Pki, store: &Store, api: &ApiServer, data: &Service) -> Routes {
+    let group = StoreGroup {
+        store: store.clone(),
+        data: data.clone(),
+        removals: None,
+    };
+    group_routes(pki, api, Arc::new(group))
+}
+
+fn group_routes(pki: &Pki, api: &ApiServer, group: Arc<StoreGroup>) -> Routes {
     let client = api.client("system:euston:join", &[MASTERS]);
-    let group = Arc::new(StoreGroup(store.clone(), data.clone()));
     library_routes::join(&JoinService::new(pki.authority.clone(), client, group))
 }
 
@@ -60,7 +69,20 @@ impl Operations<'_> {
     /// The routes that are served on the API's port.
     pub(super) fn routes(&self, api: &ApiServer, data: &Service) -> Routes {
         let store = &self.member.store;
-        join_routes(self.pki, store, api, data)
+        let sources = Sources {
+            data: data.clone(),
+            images: self.images.clone(),
+            peers: self.peers.clone(),
+        };
+        let client = api.client("system:euston:removal", &[MASTERS]);
+        let removals = Arc::new(Removals::new(store.clone(), client, sources));
+        let group = Arc::new(StoreGroup {
+            store: store.clone(),
+            data: data.clone(),
+            removals: Some(removals.clone()),
+        });
+        group_routes(self.pki, api, group.clone())
+            .merge(removal::routes(removals, group, data.clone()))
             .merge(retirement::service::routes(
                 store.clone(),
                 self.pki.authority.clone(),
@@ -84,6 +106,7 @@ impl Operations<'_> {
         if let Some(options) = backups {
             let schedule = Schedule::new(options, source)?;
             plane.api.add_metrics(schedule.metrics());
+            plane.health.follow_backups(schedule.status());
             parts.spawn("backup schedule", until(plane, schedule.run()));
         }
         if let Some(recovery) = recovery {

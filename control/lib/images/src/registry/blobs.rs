@@ -30,7 +30,7 @@ pub(super) struct Blobs {
     /// replaced, so that a decision about one file is not applied to its successor.
     verified: Arc<Mutex<HashMap<Digest, (Stamp, Instant)>>>,
     hashing_large: Arc<tokio::sync::Mutex<()>>,
-    /// Notified when a damaged file was removed.
+    /// Notified when a damaged file was removed, or a file is found missing.
     pub(super) dropped: Arc<Notify>,
 }
 
@@ -185,6 +185,23 @@ impl Blobs {
                 verified.insert(digest, (Stamp::of(&adopted.metadata()?), Instant::now()));
             }
             File::open(dir)?.sync_all()
+        })
+        .await
+    }
+
+    /// Those of `digests` that have no file, in order.
+    pub(super) async fn missing(&self, digests: Arc<HashSet<Digest>>) -> io::Result<Vec<Digest>> {
+        let dir = self.dir.clone();
+        blocking(move || {
+            let mut here = HashSet::new();
+            for algorithm in Algorithm::ALL {
+                for entry in fs::read_dir(dir.join(algorithm.name()))? {
+                    here.extend(entry?.file_name().to_str().and_then(Digest::from_hex));
+                }
+            }
+            let mut missing: Vec<Digest> = digests.difference(&here).copied().collect();
+            missing.sort_unstable();
+            Ok(missing)
         })
         .await
     }

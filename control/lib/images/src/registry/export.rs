@@ -5,7 +5,6 @@ use std::io;
 
 use super::Registry;
 use super::copies::Missing;
-use super::error::index_sentence;
 use crate::Digest;
 
 impl Registry {
@@ -15,8 +14,7 @@ impl Registry {
     /// # Errors
     /// When the index or the disk cannot be read.
     pub async fn retain_referenced(&self) -> io::Result<BTreeSet<Digest>> {
-        let references = self.inner.index.references().await;
-        let references = references.map_err(|e| io::Error::other(index_sentence(&e)))?;
+        let references = self.referenced().await?;
         for digest in &references {
             self.inner.copies.blobs.touch(digest).await?;
         }
@@ -41,7 +39,7 @@ impl Registry {
             }
             Err(Missing::Unreachable(why)) => (io::ErrorKind::Other, why),
         };
-        let images = self.inner.index.describe_images(&digest);
+        let images = self.inner.index.describe_images(&[digest]);
         let message = format!("cannot read the blob {digest} of {images}: {why}");
         Err(io::Error::new(kind, message))
     }

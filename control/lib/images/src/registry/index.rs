@@ -123,13 +123,22 @@ impl Index {
         Ok(all.collect())
     }
 
-    /// The images that contain a blob, for a message. Uses the index as it was last read, so it never waits.
-    pub(super) fn describe_images(&self, blob: &Digest) -> String {
+    /// The images that contain any of `blobs`, for a message. Uses the index as it was last read, so it never waits.
+    pub(super) fn describe_images(&self, blobs: &[Digest]) -> String {
         let known = self.lock().clone();
+        let blobs: HashSet<Digest> = blobs.iter().copied().collect();
         let mut images: Vec<String> = (known.iter())
-            .flat_map(|(name, (_, repository))| repository.images_with(name, blob))
+            .flat_map(|(name, (_, repository))| {
+                let own = repository.references().filter(|blob| blobs.contains(blob));
+                let own: HashSet<Digest> = own.collect();
+                let images = own
+                    .iter()
+                    .flat_map(|blob| repository.images_with(name, blob));
+                images.collect::<Vec<_>>()
+            })
             .collect();
         images.sort();
+        images.dedup();
         let rest = images.split_off(images.len().min(NAMED_MAX)).len();
         match (images.as_slice(), rest) {
             ([], _) => "a deleted image".to_owned(),

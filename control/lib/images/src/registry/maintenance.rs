@@ -116,7 +116,7 @@ impl Maintenance {
         while let Some((digest, outcome)) = copied.next().await {
             let failure = outcome.err().map(|missing| match missing {
                 Missing::Nowhere => {
-                    let images = self.index.describe_images(&digest);
+                    let images = self.index.describe_images(&[digest]);
                     format!("no server has an intact copy; push {images} again")
                 }
                 Missing::Unreachable(why) => why,

@@ -32,6 +32,7 @@ mod http;
 mod http_peers;
 mod image_api;
 mod index;
+mod inventory;
 mod maintenance;
 mod manifests;
 mod peer_api;
@@ -64,6 +65,7 @@ use uploads::Uploads;
 
 pub use catalog::{Catalog, CatalogError, Stored, Swap};
 pub use http_peers::{HttpPeers, PeerBody};
+pub use inventory::Inventory;
 pub use peers::{BlobStream, NoPeers, PeerError, RegistryPeers};
 pub use prune::{AutoPruner, PruneError};
 pub use usage::{ImageNames, Usage, UsageError};
@@ -119,6 +121,11 @@ impl Default for Limits {
 }
 
 impl Limits {
+    /// After this time, a server responds to another about a blob that it has not finished verifying.
+    fn verification_wait(&self) -> Duration {
+        self.sibling_idle / 2
+    }
+
     /// The largest file among the blobs, some of which are manifests.
     fn content_bytes_max(&self) -> u64 {
         self.blob_bytes_max.max(self.manifest_bytes_max as u64)

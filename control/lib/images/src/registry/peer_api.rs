@@ -76,12 +76,15 @@ impl PeerApi {
     /// Opens a blob. If verifying it takes so long that the other server would give up, that continues in the background.
     /// The other server verifies what it receives.
     async fn open(&self, digest: &Digest) -> Result<(tokio::fs::File, u64), OciError> {
-        let (blobs, limit) = (&self.copies.blobs, self.copies.limits.sibling_idle / 2);
+        let (blobs, limit) = (&self.copies.blobs, self.copies.limits.verification_wait());
         let found = match timeout(limit, blobs.open_blob(digest)).await {
             Ok(found) => found?,
             Err(_) => blobs.open_unverified(digest).await?,
         };
-        found.ok_or_else(|| OciError::blob_unknown(digest))
+        found.ok_or_else(|| {
+            self.copies.note_missing(digest);
+            OciError::blob_unknown(digest)
+        })
     }
 
     fn enter(

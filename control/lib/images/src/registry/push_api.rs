@@ -78,6 +78,7 @@ impl Registry {
             Version::Tag(tag) => Some(tag.as_str()),
             Version::Digest(_) => None,
         };
+        let peers = self.inner.copies.peers.list();
         let absent = self.place(digest, &bytes, &entry, &optional).await?;
         entry.references.retain(|blob| !absent.contains(blob));
         let push = Push {
@@ -89,6 +90,10 @@ impl Registry {
         };
         let put = index.put(name, &push, &parts, self.recent_since()).await;
         put.map_err(|e| OciError::index(name, e))?;
+        // The removal of a server protects only the blobs that the index had by then.
+        if self.inner.copies.peers.list() != peers {
+            self.place(digest, &bytes, &entry, &optional).await?;
+        }
         let subject = AppendHeaders(subject.map(|subject| (SUBJECT, subject.to_string())));
         let created = created(&format!("/v2/{name}/manifests/{digest}"), digest);
         Ok((subject, created).into_response())

@@ -1,6 +1,7 @@
 //! Blobs that are damaged on disk.
 
 use std::io::ErrorKind;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,7 +9,7 @@ use euston_images::{Digest, ImageClient, Limits};
 use http::StatusCode;
 use tokio::io::AsyncReadExt;
 
-use crate::support::{Cluster, get, head, manifest, push, until};
+use crate::support::{Cluster, Fault, get, head, manifest, push, until};
 
 const LAYER: &[u8] = b"\0asm\x01\0\0\0";
 /// Other bytes of the same length, a truncated file, and an empty one.
@@ -146,4 +147,36 @@ async fn an_image_whose_manifest_is_lost_can_be_listed_and_deleted() {
     assert_eq!(client.list().await.unwrap()[0].digest, digest);
     client.delete("app:v1").await.unwrap();
     assert!(cluster.catalog.contents().is_empty());
+}
+
+#[tokio::test]
+async fn a_damaged_copy_is_missing_once_it_was_verified() {
+    let (cluster, digest) = (replicated(2, limits()).await, Digest::of(LAYER));
+    cluster.set_net(|_, method, _| (method == "GET").then_some(Fault::Refuse));
+    let [first, second] = [0, 1].map(|index| cluster.servers[index].registry.as_ref().unwrap());
+    std::fs::write(cluster.blob(1, &digest), DAMAGE[0]).unwrap();
+    assert_eq!(first.verify_copy(None, digest).await.unwrap(), Some(8));
+    let there = first.verify_copy(Some("http://s1"), digest).await;
+    assert_eq!(there.unwrap(), None);
+    assert_eq!(first.inventory().await.unwrap().missing, []);
+    let inventory = second.inventory().await.unwrap();
+    assert_eq!((inventory.referenced, inventory.missing), (3, vec![digest]));
+    let all = cluster.catalog.references();
+    assert_eq!(second.describe_images(&all), "the image app:v1");
+}
+
+#[tokio::test]
+async fn a_push_does_not_count_a_copy_on_a_server_that_was_removed_meanwhile() {
+    let mut cluster = Cluster::start(3, limits()).await;
+    cluster.kill(2);
+    let (net, copy) = (cluster.net.clone(), cluster.blob(1, &Digest::of(LAYER)));
+    *cluster.catalog.faults.lock().unwrap() = Arc::new(move |_, _, _| {
+        if copy.exists() {
+            net.remove("http://s1");
+        }
+        None
+    });
+    let pushed = push(cluster.router(0), "app", "v1", LAYER).await;
+    assert_eq!(pushed.status, StatusCode::SERVICE_UNAVAILABLE);
+    assert!(pushed.text().contains("1 of 2 servers"), "{pushed:?}");
 }

@@ -7,7 +7,7 @@ use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
 use euston_apiserver::routes::{Access, Caller, Flow, Route, Routes};
 use euston_join::GroupId;
-use euston_management::{failure, respond};
+use euston_management::{api_error, failure, respond};
 use euston_tls::{Authority, verify_statement};
 use http::{Method, StatusCode};
 use raft_store::Store;
@@ -91,7 +91,10 @@ async fn retire(State((store, authority)): Shared, caller: Caller) -> Response {
         return failure(StatusCode::CONFLICT, &why);
     }
     let retired = async {
-        store.txn(record::txn(old.0, own.0)).await?;
+        store
+            .txn(record::txn(old.0, own.0))
+            .await
+            .map_err(api_error)?;
         tracing::warn!("the cluster {old} is retired; its servers exit when they reach this one");
         Proof::sign(&authority, old, own)
     };

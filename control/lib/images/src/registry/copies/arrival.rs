@@ -24,6 +24,9 @@ use crate::registry::peers::PeerError;
 const HELD_BACK_BYTES: u64 = 4 << 20;
 /// Blobs that are searched for or fetched concurrently. Further requests are told to retry.
 const ARRIVALS_MAX: usize = 1024;
+/// A fetch that makes progress may be this much slower than a push. It cannot be resumed, so a server behind a slow
+/// link would otherwise never get a large blob.
+const SLOW_LINK_FACTOR: u64 = 32;
 
 /// The progress of a fetch.
 #[derive(Clone, Debug)]
@@ -196,7 +199,7 @@ impl Copies {
         }
         let mut upload = self.uploads.scratch().await.map_err(disk)?;
         let path = Arc::new(upload.path().to_path_buf());
-        let deadline = Instant::now() + self.transfer_max(size);
+        let deadline = Instant::now() + self.transfer_max(size.saturating_mul(SLOW_LINK_FACTOR));
         loop {
             let written = upload.size();
             let path = Arc::clone(&path);

@@ -86,11 +86,17 @@ impl Copies {
             .unwrap_or_else(PoisonError::into_inner) = referenced;
     }
 
-    fn is_referenced(&self, digest: &Digest) -> bool {
-        self.referenced
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(digest)
+    /// Starts the repair of a blob that was found missing. Nothing else signals a file that was deleted from outside.
+    pub(super) fn note_missing(&self, digest: &Digest) {
+        if self.referenced().contains(digest) {
+            self.blobs.dropped.notify_one();
+        }
+    }
+
+    /// What the index referred to when it was last read.
+    pub(super) fn referenced(&self) -> Arc<HashSet<Digest>> {
+        let referenced = self.referenced.read();
+        referenced.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The timeout of a whole transfer: twice the peer timeout, plus a second per MiB.

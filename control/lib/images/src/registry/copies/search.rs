@@ -92,7 +92,7 @@ impl Copies {
             servers: peers.len() + 1,
             without: 1,
             failed: Vec::new(),
-            referenced: effort == SearchLimit::All && self.is_referenced(&digest),
+            referenced: effort == SearchLimit::All && self.referenced().contains(&digest),
         };
         let ask = |peer: String| {
             let (peers, limit) = (self.peers.clone(), self.limits.sibling_idle);

@@ -181,6 +181,11 @@ pub struct Net {
 }
 
 impl Net {
+    /// Removes a server from the cluster.
+    pub fn remove(&self, url: &str) {
+        self.servers.lock().unwrap().remove(url);
+    }
+
     async fn send(&self, request: Request<PeerBody>) -> Result<Response<Body>, String> {
         let to = format!("http://{}", request.uri().host().unwrap());
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
