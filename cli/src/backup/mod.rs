@@ -98,7 +98,8 @@ pub(crate) async fn run(args: BackupArgs, global: &Global) -> anyhow::Result<()>
             let contents = Box::pin(verified)
                 .await
                 .with_context(|| format!("cannot verify {archive}"))?;
-            show(&archive, &contents, format)
+            show(&archive, &contents, format)?;
+            contents.check_intact()
         }
         BackupCommand::Restore {
             name,
@@ -148,7 +149,8 @@ async fn save(text: &str, s3: &S3Options, global: &Global) -> anyhow::Result<()>
     let contents = saved
         .await
         .with_context(|| format!("cannot save a backup of {url} as {archive}"))?;
-    show(&archive, &contents, global.output)
+    show(&archive, &contents, global.output)?;
+    contents.check_intact()
 }
 
 /// Verifies a backup, and returns the files of one of its claims as a tar archive.
@@ -183,7 +185,8 @@ async fn list(location: &Location, format: Format) -> anyhow::Result<()> {
             let entry = |one: &Listed| {
                 json!({
                     "archive": path(one), "created": one.name.time, "bytes": one.bytes, "scheduled": one.name.origin != MANUAL,
-                    "clusterId": one.cluster, "future": one.is_in_future(now), "missingVolumes": one.missing,
+                    "clusterId": one.cluster, "future": one.is_in_future(now), "missingVolumes": one.missing_volumes(),
+                    "damagedDatabases": one.damaged_databases(),
                 })
             };
             output::json(&backups.iter().map(entry).collect::<Vec<_>>())
@@ -193,8 +196,14 @@ async fn list(location: &Location, format: Format) -> anyhow::Result<()> {
                 let future = one
                     .is_in_future(now)
                     .then(|| "dated in the future".to_owned());
-                let missing = (!one.missing.is_empty())
-                    .then(|| format!("volumes missing: {}", one.missing.len()));
+                let missing = [
+                    ("volumes missing", one.missing_volumes().len()),
+                    ("databases damaged", one.damaged_databases().len()),
+                ];
+                let missing = missing
+                    .iter()
+                    .filter(|(_, count)| *count > 0)
+                    .map(|(what, count)| format!("{what}: {count}"));
                 vec![
                     one.name.time.to_string(),
                     output::size(one.bytes),
@@ -224,9 +233,11 @@ fn show(archive: &str, contents: &Contents, format: Format) -> anyhow::Result<()
         Format::Text => {
             let all = contents.volumes.iter();
             let (saved, others): (Vec<_>, Vec<_>) = all.partition(|one| one.state == State::Saved);
+            let damaged = contents.damaged_databases.iter();
             let lacks: String = others
                 .iter()
                 .map(|one| format!("  lacks     {one}\n"))
+                .chain(damaged.map(|one| format!("  damaged   {one}\n")))
                 .collect();
             output::text(&format!(
                 "{archive}: verified, {}\n  created   {:.0} by Euston {}\n  cluster   {}\n  holds     all objects{}, the CA, {} image blobs, the files of {} of {} claims\n{lacks}",
@@ -259,6 +270,7 @@ async fn restore(request: &Restore<'_>, format: Format) -> anyhow::Result<()> {
             "clusterId": format!("{:x}", restored.group.cluster_id),
             "revision": restored.group.revision,
             "volumes": restored.contents.volumes,
+            "damagedDatabases": restored.contents.damaged_databases,
         })),
         Format::Text => output::text(&format!(
             "Restored {}, taken at {created:.0}.\n{}\n\n  euston server --name {} --data-dir {}\n",

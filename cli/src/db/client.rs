@@ -102,8 +102,8 @@ pub(super) async fn export(
     file: &mut tokio::fs::File,
 ) -> anyhow::Result<u64> {
     let path = format!("{DATABASES}/{name}/file");
-    let sent = streaming::exchange(client, (Method::GET, &path), None, STALL_TIMEOUT);
-    let (headers, mut chunks) = sent.await?.context(OLD_SERVER)?;
+    let send = || streaming::exchange(client, (Method::GET, &path), None, STALL_TIMEOUT);
+    let (headers, mut chunks) = send().await?.context(OLD_SERVER)?;
     let size = headers
         .get(CONTENT_LENGTH)
         .and_then(|size| size.to_str().ok()?.parse().ok());
@@ -112,8 +112,13 @@ pub(super) async fn export(
     let interrupted = "the export was interrupted; the server's log may have the cause";
     while let Some(chunk) = streaming::next(&mut chunks, STALL_TIMEOUT)
         .await
-        .context(interrupted)?
+        .transpose()
     {
+        if chunk.is_err() {
+            // A server that has found damage refuses the next export with the cause.
+            drop(send().await?);
+        }
+        let chunk = chunk.context(interrupted)?;
         received += chunk.len() as u64;
         file.write_all(&chunk).await?;
     }

@@ -6,6 +6,7 @@
 //! tokens/{server,agent}     the initial join tokens, if the server has them
 //! store/000000, ...         a snapshot of the store in pieces, since tar needs each size in advance
 //! data/000000, ...          a snapshot of the data log in pieces, if the cluster has one. Since format 2
+//! data/damaged              the data in it that could not be repaired, if any: `NAMESPACE/NAME` or `events` on each line
 //! images/blobs/sha256/HEX   the registry's content
 //! images/blobs/sha512/A/B   the same, with the digest in halves, since a name has at most 100 bytes. Since format 2
 //! volumes/N/...             each claim's files; see `volume_entries`. Since format 2
@@ -34,6 +35,8 @@ const BLOBS: &str = "images/blobs";
 pub(crate) const SNAPSHOT: &str = "snapshot.db";
 /// The same for the data log.
 pub(crate) const DATA_SNAPSHOT: &str = "data-log.db";
+pub(crate) const DAMAGED: &str = "data/damaged";
+const DAMAGED_BYTES_MAX: u64 = 16 << 20;
 const MANIFEST: &str = "backup.json";
 pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 10;
 const CHECKSUM: &str = "checksum";
@@ -66,9 +69,21 @@ pub struct Contents {
     pub manifest: Manifest,
     pub bytes: u64,
     pub volumes: Vec<Volume>,
+    /// The databases that are restored as damaged, as `NAMESPACE/NAME`; `events` for backlogs of Triggers.
+    pub damaged_databases: Vec<String>,
 }
 
 impl Contents {
+    /// Fails if the backup lacks an intact copy of some replicated data.
+    pub fn check_intact(&self) -> anyhow::Result<()> {
+        ensure!(
+            self.damaged_databases.is_empty(),
+            "the backup is incomplete, because no running server had an intact copy of this damaged data: {}. Everything else is saved and can be restored",
+            self.damaged_databases.join(", ")
+        );
+        Ok(())
+    }
+
     /// The volumes that the backup should have, and lacks.
     pub fn missing(&self) -> impl Iterator<Item = &Volume> {
         self.volumes.iter().filter(|volume| volume.is_missing())
@@ -256,6 +271,7 @@ pub(crate) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
         _ => None,
     };
     let (mut pieces, mut data_pieces, mut blobs, mut ca_files) = (0, 0, 0, 0);
+    let mut damaged = Vec::new();
     loop {
         let entry = entries.next().context(TRUNCATED)?;
         let mut entry = entry.context("the archive is damaged or truncated")?;
@@ -264,6 +280,10 @@ pub(crate) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
             break;
         }
         if manifest.format >= 2 && volumes.read(&name, &mut entry)? {
+            continue;
+        }
+        if manifest.databases && name == DAMAGED && damaged.is_empty() {
+            entry.take(DAMAGED_BYTES_MAX).read_to_end(&mut damaged)?;
             continue;
         }
         if manifest.databases && name == data_piece(data_pieces) {
@@ -333,6 +353,10 @@ pub(crate) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
         manifest,
         bytes,
         volumes: volumes.finish()?,
+        damaged_databases: String::from_utf8_lossy(&damaged)
+            .lines()
+            .map(str::to_owned)
+            .collect(),
     })
 }
 

@@ -1,6 +1,6 @@
 //! The archives of a location.
 //!
-//! An archive that lacks volumes has a file `NAME.missing` beside it with their claims, so that listing and retention need
+//! An archive that lacks volumes or databases has a file `NAME.missing` beside it with their names, so that listing and retention need
 //! not read it.
 
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use crate::location::Location;
 use crate::names::{MANUAL, Name};
 use crate::s3_options::S3Options;
 use crate::selection;
-use crate::selection::Listed;
+use crate::selection::{DATABASE, Listed};
 use crate::volume_entries::Volume;
 
 const MISSING_BYTES_MAX: usize = 16 << 20;
@@ -90,21 +90,25 @@ async fn describe(
     })
 }
 
-/// Records the volumes that an archive with a generated name lacks.
+/// Records the volumes and databases that an archive with a generated name lacks.
 pub(crate) async fn record_missing(
     location: &Location,
     archive: &str,
     contents: &Contents,
 ) -> anyhow::Result<()> {
-    let claims: Vec<String> = contents.missing().map(Volume::key).collect();
-    if claims.is_empty() || Name::parse(archive).is_none() {
+    let damaged = contents
+        .damaged_databases
+        .iter()
+        .map(|name| format!("{DATABASE}{name}"));
+    let lines: Vec<String> = contents.missing().map(Volume::key).chain(damaged).collect();
+    if lines.is_empty() || Name::parse(archive).is_none() {
         return Ok(());
     }
     let file = missing_file(archive);
     // Left by an attempt that failed within the same second.
     location.delete(&file).await?;
     let mut upload = location.create(&file).await?;
-    upload.write(claims.join("\n").as_bytes()).await?;
+    upload.write(lines.join("\n").as_bytes()).await?;
     upload.commit().await
 }
 

@@ -34,6 +34,6 @@ pub mod volume_transfer;
 pub use recovery::Recovery;
 pub use restore::Restore;
 pub use s3_options::S3Options;
-pub use schedule::{Schedule, ScheduleOptions};
+pub use schedule::{Schedule, ScheduleOptions, ScheduleStatus};
 pub use source::Source;
 pub use volume_source::VolumeSource;

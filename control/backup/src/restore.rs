@@ -85,9 +85,14 @@ impl Restore<'_> {
             .volumes
             .iter()
             .filter(|one| one.state != State::Saved);
-        let lacks: String = others
-            .map(|one| format!(" The backup lacks the claim {one}."))
-            .collect();
+        let damaged = contents.damaged_databases.iter();
+        let lacks: String =
+            others
+                .map(|one| format!(" The backup lacks the claim {one}."))
+                .chain(damaged.map(|one| {
+                    format!(" The data of {one} is damaged; an older backup may have it.")
+                }))
+                .collect();
         format!(
             "Nodes that do not reconnect within {} s of the server's start are deleted, and their pods start on other \
              nodes, {volumes}.{lacks}",

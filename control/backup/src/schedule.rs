@@ -9,6 +9,7 @@ use anyhow::{Context, ensure};
 use euston_machine::describe;
 use jiff::Timestamp;
 use prometheus::{IntCounter, IntGauge, Registry, TextEncoder};
+use tokio::sync::watch;
 
 use crate::catalog;
 use crate::location::Location;
@@ -64,12 +65,26 @@ pub struct Schedule {
     options: ScheduleOptions,
     source: Source,
     metrics: Metrics,
+    status: watch::Sender<ScheduleStatus>,
+}
+
+/// The newest scheduled backup, as this server last saw it.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ScheduleStatus {
+    pub interval: Duration,
+    pub newest: Option<Timestamp>,
+    pub missing_volumes: usize,
+    pub damaged_databases: usize,
+    /// Why this server's last attempt failed.
+    pub error: Option<String>,
 }
 
 struct Metrics {
     registry: Registry,
     newest: IntGauge,
     missing: IntGauge,
+    damaged: IntGauge,
     failures: IntCounter,
 }
 
@@ -85,17 +100,18 @@ impl Metrics {
                 "euston_backup_missing_volumes",
                 "Volumes that the newest scheduled backup could not read.",
             )?,
+            damaged: IntGauge::new(
+                "euston_backup_damaged_databases",
+                "Databases of which the newest scheduled backup has no intact copy.",
+            )?,
             failures: IntCounter::new(
                 "euston_backup_failures_total",
                 "Failed attempts of this server to take a scheduled backup or to apply the retention.",
             )?,
         };
-        metrics
-            .registry
-            .register(Box::new(metrics.newest.clone()))?;
-        metrics
-            .registry
-            .register(Box::new(metrics.missing.clone()))?;
+        for gauge in [&metrics.newest, &metrics.missing, &metrics.damaged] {
+            metrics.registry.register(Box::new(gauge.clone()))?;
+        }
         metrics
             .registry
             .register(Box::new(metrics.failures.clone()))?;
@@ -106,6 +122,10 @@ impl Metrics {
 impl Schedule {
     pub fn new(options: ScheduleOptions, source: Source) -> anyhow::Result<Self> {
         Ok(Self {
+            status: watch::Sender::new(ScheduleStatus {
+                interval: options.interval,
+                ..ScheduleStatus::default()
+            }),
             options,
             source,
             metrics: Metrics::new()?,
@@ -120,21 +140,31 @@ impl Schedule {
         }
     }
 
+    pub fn status(&self) -> impl Fn() -> ScheduleStatus + Send + Sync + use<> {
+        let status = self.status.subscribe();
+        move || status.borrow().clone()
+    }
+
     /// Runs until it is dropped.
     pub async fn run(self) {
         // Servers that start together would all find the first backup due.
         tokio::time::sleep(self.follower_delay().min(CLOCK_CHECK)).await;
         loop {
-            if self.is_due()
-                && let Err(error) = Box::pin(self.back_up()).await
-            {
-                self.metrics.failures.inc();
-                let why = describe::sentence(&error);
-                tracing::error!(
-                    "the scheduled backup to {} failed: {why}",
-                    self.options.location
-                );
-                tokio::time::sleep(self.options.interval.min(RETRY)).await;
+            if self.is_due() {
+                let error = Box::pin(self.back_up())
+                    .await
+                    .err()
+                    .map(|error| describe::sentence(&error));
+                self.status
+                    .send_modify(|status| status.error.clone_from(&error));
+                if let Some(why) = error {
+                    self.metrics.failures.inc();
+                    tracing::error!(
+                        "the scheduled backup to {} failed: {why}",
+                        self.options.location
+                    );
+                    tokio::time::sleep(self.options.interval.min(RETRY)).await;
+                }
             }
             tokio::time::sleep((self.options.interval / 20).min(CLOCK_CHECK)).await;
         }
@@ -190,7 +220,8 @@ impl Schedule {
             let deleted = catalog::delete(&location, old).await;
             deleted.with_context(|| format!("cannot delete the old backup {}", old.name))?;
         }
-        location.delete_partial().await
+        location.delete_partial().await?;
+        contents.check_intact()
     }
 
     /// This cluster's scheduled archives, oldest first. Records the newest.
@@ -198,11 +229,22 @@ impl Schedule {
         let cluster = self.source.cluster_id();
         let all = catalog::list(location, |name| name.origin == cluster).await?;
         let own = selection::scheduled(all, &cluster, Timestamp::now());
-        let (time, missing) = own.last().map_or((0, 0), |newest| {
-            (newest.name.time.as_second(), newest.missing.len())
-        });
-        self.metrics.newest.set(time);
-        self.metrics.missing.set(missing.try_into()?);
+        let newest = own.last();
+        let status = ScheduleStatus {
+            interval: self.options.interval,
+            newest: newest.map(|one| one.name.time),
+            missing_volumes: newest.map_or(0, |one| one.missing_volumes().len()),
+            damaged_databases: newest.map_or(0, |one| one.damaged_databases().len()),
+            error: self.status.borrow().error.clone(),
+        };
+        self.metrics
+            .newest
+            .set(status.newest.map_or(0, Timestamp::as_second));
+        self.metrics.missing.set(status.missing_volumes.try_into()?);
+        self.metrics
+            .damaged
+            .set(status.damaged_databases.try_into()?);
+        self.status.send_replace(status);
         Ok(own)
     }
 }

@@ -9,6 +9,9 @@ use crate::names::Name;
 /// The clock of the machine that wrote an archive may be ahead by this much.
 const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
 
+/// Precedes a database among what an archive lacks.
+pub(crate) const DATABASE: &str = "database:";
+
 /// An archive with a generated name.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -17,11 +20,23 @@ pub struct Listed {
     pub bytes: u64,
     /// `None` if it cannot be read.
     pub cluster: Option<String>,
-    /// The claims whose volumes it lacks, as `NAMESPACE/NAME`.
-    pub missing: BTreeSet<String>,
+    /// The claims whose volumes it lacks, as `NAMESPACE/NAME`, and its damaged databases.
+    pub(crate) missing: BTreeSet<String>,
 }
 
 impl Listed {
+    pub fn missing_volumes(&self) -> Vec<&str> {
+        let all = self.missing.iter().map(String::as_str);
+        all.filter(|name| !name.starts_with(DATABASE)).collect()
+    }
+
+    pub fn damaged_databases(&self) -> Vec<&str> {
+        self.missing
+            .iter()
+            .filter_map(|name| name.strip_prefix(DATABASE))
+            .collect()
+    }
+
     pub fn is_in_future(&self, now: Timestamp) -> bool {
         self.name.time.duration_since(now) > CLOCK_SKEW_MAX
     }
@@ -44,7 +59,7 @@ pub fn scheduled(mut all: Vec<Listed>, cluster: &str, now: Timestamp) -> Vec<Lis
     all
 }
 
-/// The archives beyond the newest `keep`, apart from the last one with each volume that all newer ones lack.
+/// The archives beyond the newest `keep`, apart from the last one with each volume or database that all newer ones lack.
 pub(crate) fn expired(own: &[Listed], keep: usize) -> Vec<&Listed> {
     let newest = own.last().map(|one| one.missing.clone());
     let (mut lacking, mut expired) = (newest.unwrap_or_default(), Vec::new());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use bytes::Bytes;
+use euston_data_log::Subject;
 use euston_images::{Algorithm, Digest, Registry};
 use euston_tls::Authority;
 use jiff::Timestamp;
@@ -111,8 +112,8 @@ impl Source {
         for (index, piece) in snapshot.enumerate() {
             writer.add_bytes(&archive::piece(index), &piece?)?;
         }
-        for (index, piece) in data.into_iter().flatten().enumerate() {
-            writer.add_bytes(&archive::data_piece(index), &piece?)?;
+        if let Some(data) = data {
+            self.write_data(&mut writer, data)?;
         }
         for digest in blobs {
             let (file, size) = Handle::current().block_on(async {
@@ -123,6 +124,21 @@ impl Source {
         }
         self.volumes.write(&mut writer, volumes)?;
         writer.finish()
+    }
+
+    fn write_data(&self, writer: &mut Writer<impl Write>, mut data: Backup) -> io::Result<()> {
+        for (index, piece) in data.by_ref().enumerate() {
+            writer.add_bytes(&archive::data_piece(index), &piece?)?;
+        }
+        let damaged = self.data.damaged_in(&data).map_err(io::Error::other)?;
+        let lines = damaged.iter().map(|subject| match subject {
+            Subject::Database(name) => format!("{name}\n"),
+            _ => "events\n".to_owned(),
+        });
+        match damaged.is_empty() {
+            true => Ok(()),
+            false => writer.add_bytes(archive::DAMAGED, lines.collect::<String>().as_bytes()),
+        }
     }
 }
 

@@ -3,7 +3,9 @@
 //! ```text
 //! data-log/SERVER   the cluster and server that the member belongs to, and the member's name
 //! data-log/store/   the member
-//! data-log.old/     the last directory that was of no use to the cluster
+//! data-log/SCRUB    the position of the scrub
+//! data-log.damaged/ a damaged directory, until its replacement is complete
+//! data-log.old/     a directory that was of no use to the cluster; further ones are numbered
 //! ```
 
 use std::fs::{self, File};
@@ -53,13 +55,25 @@ impl Directory {
         raft_store::Config::new("", self.store()).is_begun()
     }
 
+    pub(crate) fn scrub_cursor(&self) -> PathBuf {
+        self.0.join("SCRUB")
+    }
+
+    /// Whether a directory of a running member has disappeared.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        let is_missing = |part| matches!(self.store().join(part).try_exists(), Ok(false));
+        ["log", "snapshots", "files"].into_iter().any(is_missing)
+    }
+
+    /// Fails with [`ErrorKind::InvalidData`] if it is damaged.
     pub(crate) fn identity(&self) -> io::Result<Option<Identity>> {
         let path = self.0.join(IDENTITY);
-        let text = match fs::read_to_string(&path) {
+        let text = match fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound && !self.is_begun() => {
                 return Ok(None);
             }
-            read => read?,
+            Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+            read => String::from_utf8_lossy(&read?).into_owned(),
         };
         let id = |hex| u64::from_str_radix(hex, 16).ok();
         let parse = || match text.split_whitespace().collect::<Vec<_>>()[..] {
@@ -72,7 +86,12 @@ impl Directory {
             }),
             _ => None,
         };
-        let damaged = || io::Error::other(format!("{} is damaged", path.display()));
+        let damaged = || {
+            io::Error::new(
+                ErrorKind::InvalidData,
+                format!("{} is damaged", path.display()),
+            )
+        };
         parse().ok_or_else(damaged).map(Some)
     }
 
@@ -99,12 +118,31 @@ impl Directory {
 
     /// Moves the directory away, and returns where it is now.
     pub(crate) fn set_aside(&self) -> io::Result<PathBuf> {
-        let old = self.0.with_extension("old");
-        if old.exists() {
-            fs::remove_dir_all(&old)?;
+        self.keep_as_old(&self.0)
+    }
+
+    pub(crate) fn keep_as_old(&self, dir: &Path) -> io::Result<PathBuf> {
+        // An earlier one may be the last copy of its data.
+        let (mut old, mut number) = (self.0.with_extension("old"), 1);
+        while old.exists() {
+            number += 1;
+            old = self.0.with_extension(format!("old.{number}"));
         }
-        fs::rename(&self.0, &old)?;
+        fs::rename(dir, &old)?;
         self.sync_parent().map(|()| old)
+    }
+
+    pub(crate) fn damaged(&self) -> PathBuf {
+        self.0.with_extension("damaged")
+    }
+
+    /// Moves the directory to [`Directory::damaged`].
+    pub(crate) fn set_aside_damaged(&self) -> io::Result<()> {
+        if self.damaged().exists() {
+            self.keep_as_old(&self.damaged())?;
+        }
+        fs::rename(&self.0, self.damaged())?;
+        self.sync_parent()
     }
 
     fn sync_parent(&self) -> io::Result<()> {
@@ -138,4 +176,12 @@ pub fn restore(backup: impl Read, data_dir: &Path) -> io::Result<()> {
 /// If the log is in use or damaged.
 pub fn force_new(data_dir: &Path) -> Result<Option<u64>, OpenError> {
     Directory::in_data_dir(data_dir).force_new()
+}
+
+/// Moves the data log in `data_dir` away, and returns where it is now. Blocks.
+///
+/// # Errors
+/// If it cannot be renamed.
+pub fn set_aside(data_dir: &Path) -> io::Result<PathBuf> {
+    Directory::in_data_dir(data_dir).set_aside()
 }

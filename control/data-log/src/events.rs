@@ -14,8 +14,10 @@ use prost::Message;
 use raft_store::{Compare, CompareOp, FileOp, KeyRange, Op, RangeRequest, Store, Txn};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::damage::read_error;
 use crate::decide::Transaction;
-use crate::log::{self, blocking, file_error, store_error};
+use crate::health::Subject;
+use crate::log::{self, blocking, store_error};
 use crate::records::{self, EVENT_RECORDS, EVENT_WRITER, Writer};
 use crate::space;
 
@@ -218,6 +220,8 @@ impl EventFiles {
             }
             Ok(bytes.into())
         };
-        blocking(read).await.map_err(file_error)
+        blocking(read)
+            .await
+            .map_err(|error| read_error(Subject::Events, error))
     }
 }

@@ -9,21 +9,25 @@
 //! | --- | --- |
 //! | `service`, `transfer` | Calls from nodes and administration; export and import |
 //! | `supervisor`, `inbox`, `usage`, `events` | Runs this server's member of the group; the bytes of each namespace; the event dispatcher's records and files |
+//! | `scrub`, `damage` | Checks and repairs in the background; what damaged files hold |
 //! | `log`, `space`, `metrics` | Runs decisions against the store; free disk space; metrics |
 //! | `decide`, `membership` | Pure decisions about databases, and about the group's members |
 //! | `content` | Handles of objects' content |
-//! | `records`, `catalog`, `directory` | The stored records; what is needed from the API; the files on a server |
+//! | `records`, `catalog`, `directory`, `health` | The stored records; what is needed from the API; the files on a server; the state of its copy |
 
 mod catalog;
 mod content;
+mod damage;
 mod decide;
 mod directory;
 mod events;
+mod health;
 mod inbox;
 mod log;
 mod membership;
 mod metrics;
 mod records;
+mod scrub;
 mod service;
 mod space;
 mod supervisor;
@@ -31,8 +35,12 @@ mod transfer;
 mod usage;
 
 pub use catalog::{Catalog, Limits};
-pub use directory::{DIRECTORY, force_new, restore};
+pub use damage::check;
+pub use directory::{DIRECTORY, force_new, restore, set_aside};
 pub use events::{EventChanges, EventFiles, EventLog};
+pub use health::{Damage, Health, MemberHealth, MemberState, ScrubProgress, Subject};
+pub use membership::departure::Departure;
+pub use membership::offline::exists_in_cluster;
 pub use raft_store::{FileId, FileOp};
 pub use service::{Service, Summary};
 pub use supervisor::{Config, Supervisor};

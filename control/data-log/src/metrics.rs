@@ -1,7 +1,7 @@
 //! The data log's metrics on one server.
 
 use euston_data::Error;
-use prometheus::{IntCounterVec, IntGauge, Opts, Registry, TextEncoder};
+use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder};
 
 /// The series that accumulate.
 pub(crate) struct Metrics {
@@ -22,13 +22,19 @@ impl Metrics {
         }
     }
 
-    /// Prometheus' text format, with gauges given as name, help and value.
-    pub(crate) fn encode(&self, gauges: &[(&str, &str, u64)]) -> prometheus::Result<String> {
+    /// Prometheus' text format, with further series given as name, help and value. Those named `_total` are counters.
+    pub(crate) fn encode(&self, series: &[(&str, &str, u64)]) -> prometheus::Result<String> {
         let registry = Registry::new();
         if let Some(calls) = &self.calls {
             registry.register(Box::new(calls.clone()))?;
         }
-        for (name, help, value) in gauges {
+        for (name, help, value) in series {
+            if name.ends_with("_total") {
+                let counter = IntCounter::new(*name, *help)?;
+                counter.inc_by(*value);
+                registry.register(Box::new(counter))?;
+                continue;
+            }
             let gauge = IntGauge::new(*name, *help)?;
             gauge.set(i64::try_from(*value).unwrap_or(i64::MAX));
             registry.register(Box::new(gauge))?;

@@ -19,9 +19,10 @@ use prost::Message;
 use raft_store::FileId;
 
 pub(crate) const DATABASES: &str = "d/";
+pub(crate) const OBJECTS: &str = "o/";
 pub(crate) const UPLOADS: &str = "u/";
 /// The prefixes that a namespace follows.
-pub(crate) const OF_NAMESPACES: [&str; 4] = [DATABASES, "c/", "o/", UPLOADS];
+pub(crate) const OF_NAMESPACES: [&str; 4] = [DATABASES, "c/", OBJECTS, UPLOADS];
 pub(crate) const GARBAGE: &str = "g/";
 pub(crate) const EVENT_WRITER: &str = "e/writer";
 pub(crate) const EVENT_RECORDS: &str = "e/r/";
@@ -202,6 +203,16 @@ pub(crate) fn namespace_of(key: &[u8]) -> Option<&[u8]> {
     rest.split(|byte| *byte == b'/').next()
 }
 
+/// The database that a key belongs to.
+pub(crate) fn name_in(key: &[u8]) -> Option<Name> {
+    let (namespace, name) = (namespace_of(key)?, key.split(|byte| *byte == b'/').nth(2)?);
+    Name::new(
+        std::str::from_utf8(namespace).ok()?,
+        std::str::from_utf8(name).ok()?,
+    )
+    .ok()
+}
+
 pub(crate) fn containers(name: &Name) -> Bytes {
     format!("c/{name}/").into()
 }
@@ -211,7 +222,7 @@ pub(crate) fn container(name: &Name, container: &str) -> Bytes {
 }
 
 pub(crate) fn objects(name: &Name) -> Bytes {
-    format!("o/{name}/").into()
+    format!("{OBJECTS}{name}/").into()
 }
 
 pub(crate) fn objects_in(name: &Name, container: &str) -> Bytes {

@@ -1,5 +1,8 @@
 //! Calls from nodes, and the administration of databases. Every server can serve all of them.
 
+mod report;
+mod servers;
+
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
@@ -15,12 +18,14 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::catalog::Catalog;
+use crate::damage::Subjects;
 use crate::decide::{self, Capacity, Transaction, blobs, removal, sqlite, uploads};
 use crate::events::EventLog;
 use crate::log::{self, store_error};
 use crate::membership::{Group, Roster, plan};
 use crate::metrics::Metrics;
 use crate::records::{self, Database, random_id};
+use crate::scrub::Scrub;
 use crate::supervisor::{Member, Supervisor};
 use crate::usage::Usage;
 use crate::{space, transfer};
@@ -43,6 +48,8 @@ struct Inner {
     write_locks: std::sync::Mutex<HashMap<Name, Arc<Mutex<()>>>>,
     usage: std::sync::Mutex<Usage>,
     metrics: Metrics,
+    scrub: Arc<Scrub>,
+    subjects: std::sync::Mutex<Subjects>,
 }
 
 /// A database as the log has it.
@@ -96,6 +103,7 @@ impl Service {
         Self::of(
             Some(control),
             supervisor.member.subscribe(),
+            supervisor.scrub.clone(),
             free_bytes,
             catalog,
         )
@@ -104,12 +112,19 @@ impl Service {
     /// The service of a running store with files, without a control plane and without the removal of expired files.
     pub fn alone(store: Store, catalog: Arc<dyn Catalog>) -> Self {
         let (_, member) = watch::channel(Ok(store));
-        Self::of(None, member, Arc::new(u64::MAX.into()), catalog)
+        Self::of(
+            None,
+            member,
+            Arc::default(),
+            Arc::new(u64::MAX.into()),
+            catalog,
+        )
     }
 
     fn of(
         control: Option<Store>,
         member: watch::Receiver<Member>,
+        scrub: Arc<Scrub>,
         free_bytes: Arc<AtomicU64>,
         catalog: Arc<dyn Catalog>,
     ) -> Self {
@@ -121,6 +136,8 @@ impl Service {
             write_locks: std::sync::Mutex::default(),
             usage: std::sync::Mutex::default(),
             metrics: Metrics::new(),
+            scrub,
+            subjects: std::sync::Mutex::default(),
         }))
     }
 
@@ -196,7 +213,7 @@ impl Service {
         let mut member = self.0.member.clone();
         drop(timeout(START_WAIT, member.wait_for(Result::is_ok)).await);
         let member = member.borrow().clone();
-        member.map_err(|why| {
+        member.map_err(|(_, why)| {
             Error::Unavailable(format!("this server does not serve the data log: {why}"))
         })
     }
@@ -518,38 +535,6 @@ impl Service {
         Ok(Some(store.backup()))
     }
 
-    /// Whether a server votes in the data log, or there is none. Only then may it vote in the control plane's store, so that
-    /// whatever failure the control plane survives, the data does too.
-    pub fn has_joined(&self, server: u64) -> bool {
-        let votes = || {
-            let roster = Roster::local(self.0.control.as_ref()?).ok()?;
-            let members = self.running()?.members();
-            let id = plan::member_of(&roster, &members, server)?;
-            Some(members.iter().any(|one| one.id == id && !one.learner))
-        };
-        !self.is_created() || votes() == Some(true)
-    }
-
-    /// The names of the reachable servers whose disks keep all data from growing.
-    pub fn full_servers(&self) -> Vec<String> {
-        let names = || {
-            let (control, store) = (self.0.control.as_ref()?, self.running()?);
-            let full: Vec<u64> = space::reachable(&store)
-                .filter(|id| space::is_marked_full(&store, *id))
-                .collect();
-            let (roster, members) = (Roster::local(control).ok()?, store.members());
-            let is_full = |server| {
-                plan::member_of(&roster, &members, server).is_some_and(|id| full.contains(&id))
-            };
-            let servers = control
-                .members()
-                .into_iter()
-                .filter(|server| is_full(server.id));
-            Some(servers.map(|server| server.name).collect())
-        };
-        names().unwrap_or_default()
-    }
-
     /// Whether a call that failed here with this error should go to another server.
     pub fn is_local_failure(&self, error: &Error) -> bool {
         (error.is_transient() && !self.has_leader()) || log::is_file_error(error)
@@ -558,59 +543,6 @@ impl Service {
     /// Whether this server's member runs and knows a leader.
     fn has_leader(&self) -> bool {
         self.running().is_some_and(|store| store.leader().is_some())
-    }
-
-    /// Removes a server's member. Call it before the server is removed and exits: of two members, one alone could not.
-    pub async fn remove_server(&self, server: u64) -> Result<(), Error> {
-        let (Some(control), Some(store)) = (&self.0.control, self.store_if_created().await?) else {
-            return Ok(());
-        };
-        log::barrier(&store).await?;
-        let roster = Self::roster(control).await?;
-        match plan::member_of(&roster, &store.members(), server) {
-            Some(member) => store.member_remove(member).await.map_err(store_error),
-            None => Ok(()),
-        }
-    }
-
-    /// This server's metrics in Prometheus' text format; none before the log is created.
-    pub fn metrics(&self) -> String {
-        if !self.is_created() {
-            return String::new();
-        }
-        let store = self.running();
-        let members = store.iter().flat_map(Store::members);
-        let voters = members.filter(|member| !member.learner).count();
-        let all = store.and_then(|store| log::read_local(&store, summaries).ok());
-        let all = all.unwrap_or_default();
-        let gauges = [
-            (
-                "euston_data_log_has_leader",
-                "Whether this server's member of the data log runs and knows a leader.",
-                self.has_leader().into(),
-            ),
-            (
-                "euston_data_log_voters",
-                "Voting members of the data log.",
-                voters as u64,
-            ),
-            (
-                "euston_data_log_databases",
-                "SQLite databases and blob stores.",
-                all.len() as u64,
-            ),
-            (
-                "euston_data_log_size_bytes",
-                "Size of all databases and blobs.",
-                all.iter().map(|summary| summary.size).sum(),
-            ),
-            (
-                "euston_data_log_free_bytes",
-                "Disk space that data may still use on this server.",
-                self.0.free_bytes.load(Ordering::Relaxed),
-            ),
-        ];
-        self.0.metrics.encode(&gauges).unwrap_or_default()
     }
 }
 

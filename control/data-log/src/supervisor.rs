@@ -1,5 +1,8 @@
 //! Runs this server's member of the data log, once the cluster has one. A failure of the member does not stop the server.
 
+mod replacement;
+
+use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,9 +18,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::decide::removal;
 use crate::directory::{Directory, Identity};
+use crate::health::MemberState;
 use crate::log::{self, blocking};
 use crate::membership::plan::{self, Change, Step};
 use crate::membership::{self, Group, Roster, Stage};
+use crate::scrub::{self, Scrub};
 use crate::{inbox, space};
 
 /// Between checks of the membership, the disk and expired files.
@@ -40,7 +45,7 @@ pub struct Config {
 }
 
 /// The member, or why it is not running.
-pub(crate) type Member = Result<Store, String>;
+pub(crate) type Member = Result<Store, (MemberState, String)>;
 
 /// See the module.
 pub struct Supervisor {
@@ -48,6 +53,7 @@ pub struct Supervisor {
     pub(crate) member: watch::Sender<Member>,
     /// See [`space::free_bytes`].
     pub(crate) free_bytes: Arc<AtomicU64>,
+    pub(crate) scrub: Arc<Scrub>,
     directory: Directory,
     port: Option<SharedPort>,
 }
@@ -66,7 +72,12 @@ enum Failure {
     Io(#[from] io::Error),
 }
 
-const STARTING: &str = "it is starting or joining";
+fn starting() -> Member {
+    Err((
+        MemberState::Starting,
+        "it is starting or joining".to_owned(),
+    ))
+}
 
 impl Supervisor {
     /// Nothing runs before [`Supervisor::run`].
@@ -75,8 +86,9 @@ impl Supervisor {
     pub async fn new(config: Config) -> Self {
         let supervisor = Self {
             control: config.control,
-            member: watch::Sender::new(Err(STARTING.to_owned())),
+            member: watch::Sender::new(starting()),
             free_bytes: Arc::default(),
+            scrub: Arc::default(),
             directory: Directory::in_data_dir(&config.data_dir),
             port: config.port,
         };
@@ -102,8 +114,15 @@ impl Supervisor {
         self.control.txn(roster.set_group(group)).await.map(drop)
     }
 
-    /// Runs until `stop` is cancelled, and then stops the member.
+    /// Runs until `stop` is cancelled, and then stops the member. It also scrubs the control plane's store.
     pub async fn run(self, stop: CancellationToken) {
+        tokio::select! {
+            () = Box::pin(self.keep_running(stop)) => {}
+            never = Box::pin(scrub::check_log_periodically(&self.control, false)) => match never {},
+        }
+    }
+
+    async fn keep_running(&self, stop: CancellationToken) {
         let mut backoff = euston_retry::Backoff::exact(INTERVAL, RETRY_MAX);
         while !stop.is_cancelled() {
             let error = match Box::pin(self.run_once(&stop)).await {
@@ -116,8 +135,15 @@ impl Supervisor {
                 continue;
             }
             let pause = backoff.next_delay();
+            if let Some(damage) = error.damage() {
+                stop.run_until_cancelled(Box::pin(self.replace(&damage, pause)))
+                    .await;
+                continue;
+            }
             tracing::error!(%error, "this server's member of the data log failed; retrying in {pause:?}");
-            self.member.send_replace(Err(error.to_string())).ok();
+            self.member
+                .send_replace(Err((MemberState::Failed, error.to_string())))
+                .ok();
             stop.run_until_cancelled(sleep(pause)).await;
         }
     }
@@ -134,7 +160,7 @@ impl Supervisor {
         };
         let serve = Box::pin(self.serve(&store, network.as_ref()));
         let ended = stop.run_until_cancelled(serve).await;
-        self.member.send_replace(Err(STARTING.to_owned())).ok();
+        self.member.send_replace(starting()).ok();
         store.hand_over().await;
         store.shutdown().await;
         if let Some(network) = network {
@@ -178,16 +204,17 @@ impl Supervisor {
             let identity = self.identity().await?;
             let roster = Roster::current(&self.control).await?;
             let (me, directory) = (roster.me, self.directory.clone());
+            let seat = roster.seat(me.server);
+            if identity.is_none() && seat.stage() == Stage::Requested && seat.member_id != 0 {
+                self.report_damage(&format!(
+                    "{} is missing or incomplete",
+                    directory.path().display()
+                ));
+            }
             match plan::next_step(&roster, identity.as_ref()) {
                 Step::Wait => drop(changes.next().await),
                 Step::SetStage(stage) => {
-                    if roster.seat(me.server).stage() == Stage::Started {
-                        tracing::warn!(
-                            "this server has no copy of the data log, and gets one from the others; if they have no \
-                             quorum, restore a backup, or start without the data by `euston snapshot force-new`"
-                        );
-                    }
-                    let txn = roster.set_seat(me.server, stage, 0, 0);
+                    let txn = roster.set_seat(me.server, stage, seat.group_id, seat.member_id);
                     self.control.txn(txn).await?;
                 }
                 Step::Claim => self.claim(&roster).await?,
@@ -248,11 +275,25 @@ impl Supervisor {
             return error.into();
         }
         self.measure_disk().await;
-        self.member.send_replace(Ok(store.clone())).ok();
+        let before = self.member.send_replace(Ok(store.clone()));
+        let has_failed = matches!(before, Err((MemberState::Failed, _)));
         tokio::select! {
             cause = store.stopped() => cause.into(),
             failure = self.follow_servers(store) => failure,
-            never = self.maintain(store) => match never {},
+            failure = self.maintain(store) => failure,
+            Err(error) = Box::pin(self.keep_intact(store, has_failed)) => error.into(),
+            never = Box::pin(self.complete_replacement(store)) => match never {},
+        }
+    }
+
+    /// If the member `has_failed` before this start, it may have read a damaged part of its log.
+    async fn keep_intact(&self, store: &Store, has_failed: bool) -> io::Result<Infallible> {
+        scrub::caught_up(store).await;
+        let files = store.files()?;
+        tokio::select! {
+            never = self.scrub.run(files, self.directory.scrub_cursor()) => Ok(never),
+            never = scrub::repair(files) => Ok(never),
+            never = scrub::check_log_periodically(store, has_failed) => Ok(never),
         }
     }
 
@@ -264,7 +305,8 @@ impl Supervisor {
             let (me, seat) = (roster.me.server, roster.seat(roster.me.server));
             match seat.stage() {
                 Stage::Started if seat.member_id == status.member_id => return Ok(()),
-                Stage::Assigned if seat.member_id == status.member_id => {}
+                // `Requested` if the directory was damaged or missing, and is usable again.
+                Stage::Assigned | Stage::Requested if seat.member_id == status.member_id => {}
                 Stage::Unused => {}
                 _ => return Err(StopCause::Removed.into()),
             }
@@ -339,20 +381,34 @@ impl Supervisor {
         self.control.txn(txn).await.map(|_| true)
     }
 
-    async fn measure_disk(&self) -> Option<space::Space> {
+    /// The free space, and [`Directory::is_incomplete`].
+    async fn measure_disk(&self) -> (Option<space::Space>, bool) {
         let directory = self.directory.clone();
-        let free = blocking(move || space::measure(directory.path())).await;
-        let free = free
-            .inspect_err(|error| tracing::warn!(%error, "cannot measure the free disk space"))
-            .ok()?;
-        self.free_bytes.store(free.bytes, Ordering::Relaxed);
-        Some(free)
+        match blocking(move || Ok((space::measure(directory.path())?, directory.is_incomplete())))
+            .await
+        {
+            Ok((free, is_incomplete)) => {
+                self.free_bytes.store(free.bytes, Ordering::Relaxed);
+                (Some(free), is_incomplete)
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot measure the free disk space");
+                (None, error.kind() == io::ErrorKind::NotFound)
+            }
+        }
     }
 
-    /// Publishes the state of the disk, and on the leader removes expired files.
-    async fn maintain(&self, store: &Store) -> std::convert::Infallible {
+    /// Publishes the state of the disk, and on the leader removes expired files. Returns if the member's files disappear.
+    async fn maintain(&self, store: &Store) -> Failure {
+        let mut was_incomplete = false;
         loop {
-            if let Some(free) = self.measure_disk().await
+            // Twice, because installing a snapshot renames a directory.
+            let (free, is_incomplete) = self.measure_disk().await;
+            if std::mem::replace(&mut was_incomplete, is_incomplete) && is_incomplete {
+                let dir = self.directory.path().display();
+                return io::Error::other(format!("a part of {dir} has disappeared")).into();
+            }
+            if let Some(free) = free
                 && let Err(error) = space::publish(store, free).await
             {
                 tracing::debug!(%error, "cannot publish the state of the disk");

@@ -8,21 +8,38 @@ use euston_data::log::{
     self as calls, Append, CHUNK_BYTES, Commit, EXTENTS_MAX, Extent, READ_BYTES_MAX, Reply,
 };
 use euston_data::{Error, Kind, Name, journal};
-use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
 use raft_store::{FileId, Store};
 use tokio::time::timeout;
 
-use crate::content;
 use crate::decide::{self, Capacity, Transaction, sqlite, uploads};
-use crate::log::{self, blocking, file_error};
+use crate::health::Subject;
+use crate::log::{self, blocking};
 use crate::records::{self, Database, Journal, Upload};
+use crate::{content, damage};
 
 /// How long an import may wait for its next bytes.
 const STALL_MAX: Duration = Duration::from_secs(60);
 const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
 
 type Content = BoxStream<'static, Result<Bytes, Error>>;
+
+fn read_error(name: &Name) -> impl Fn(io::Error) -> Error + use<> {
+    let subject = Subject::Database(name.clone());
+    move |error| damage::read_error(subject.clone(), error)
+}
+
+/// Fails if a file has known damage that cannot be repaired now.
+fn check_known_damage(store: &Store, file: FileId) -> io::Result<()> {
+    let files = store.files()?;
+    for known in files.damaged().iter().filter(|known| known.file == file) {
+        if let Some(damaged) = files.check(file, known.chunk)? {
+            return Err(damaged.into());
+        }
+    }
+    Ok(())
+}
 
 async fn read_file(store: &Store, file: FileId, offset: u64, length: u32) -> io::Result<Reply> {
     let store = store.clone();
@@ -65,7 +82,7 @@ pub(crate) async fn read_database(
     let read = read_file(store, file, call.offset, call.length).await;
     // Another owner may have changed the file meanwhile.
     log::read_local(store, owned)?;
-    read.map_err(file_error)
+    read.map_err(read_error(name))
 }
 
 pub(crate) async fn read_object(
@@ -79,7 +96,7 @@ pub(crate) async fn read_object(
     let read = read_file(store, file, call.offset, call.length).await;
     read.map_err(|error| match error.kind() {
         ErrorKind::NotFound => Error::NotFound("the object was replaced or deleted".into()),
-        _ => file_error(error),
+        _ => read_error(name)(error),
     })
 }
 
@@ -119,7 +136,7 @@ pub(crate) async fn check_journal(
         }
         Ok(position == size)
     });
-    match is_valid.await.map_err(file_error)? {
+    match is_valid.await.map_err(read_error(name))? {
         true => Ok(Some(size)),
         false => Err(Error::Invalid("the commit's journal is invalid".into())),
     }
@@ -163,7 +180,7 @@ pub(crate) async fn apply_journal(store: &Store, name: &Name) -> Result<(), Erro
         let (extents, end) = match blocking(move || next_extents(&reader, &read, size)).await {
             Ok(next) => next,
             Err(_) if log::read_local(store, pending)? != Some((journal.clone(), size)) => continue,
-            Err(error) => return Err(file_error(error)),
+            Err(error) => return Err(read_error(name)(error)),
         };
         log::update(store, |tx| {
             sqlite::apply_journal(tx, name, &journal, &extents, end)
@@ -176,24 +193,30 @@ pub(crate) async fn apply_journal(store: &Store, name: &Name) -> Result<(), Erro
 pub(crate) async fn export(store: &Store, name: &Name) -> Result<(u64, Content), Error> {
     let view = loop {
         apply_journal(store, name).await?;
-        log::read_local(store, |tx| decide::existing(tx, name, Kind::SQLite))?;
+        let database = log::read_local(store, |tx| decide::existing(tx, name, Kind::SQLite))?;
+        let file = records::file_id(&database.file)?;
         let select = |value: &Bytes| {
             let database: Database = records::decode(value.clone()).ok()?;
             let file = records::file_id(&database.file).ok();
             file.filter(|_| database.journal.is_none())
         };
         let (store, key) = (store.clone(), records::database(name));
-        let view = blocking(move || store.view_file(key, select)).await;
-        if let Some(view) = view.map_err(file_error)? {
+        let view = blocking(move || {
+            // A response that has begun cannot state why it fails.
+            check_known_damage(&store, file)?;
+            store.view_file(key, select)
+        })
+        .await;
+        if let Some(view) = view.map_err(read_error(name))? {
             break view;
         }
     };
     let size = view.size();
     let chunks = stream::try_unfold(view, |mut view| async move {
         let next = blocking(move || Ok(view.next().transpose()?.map(|chunk| (chunk, view))));
-        next.await.map_err(file_error)
+        next.await
     });
-    Ok((size, chunks.boxed()))
+    Ok((size, chunks.map_err(read_error(name)).boxed()))
 }
 
 /// Checks the first bytes of a file of `size` bytes. See <https://www.sqlite.org/fileformat2.html#the_database_header>.

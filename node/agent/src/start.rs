@@ -179,7 +179,7 @@ impl Agent {
         let listener = listener.map_err(|source| AgentError::Listen { address, source })?;
         let address = listener.local_addr().unwrap_or(address);
         let databases = euston_data_node::Config::new(
-            Arc::new(DataLogClient::new(config.client.clone())),
+            Arc::new(data_log_client(&config)),
             transport.clone(),
             address.to_string(),
             layout::database_cache(&config.data_dir),
@@ -547,4 +547,21 @@ fn spawn_pods(
         }
     });
     manager
+}
+
+/// A server's node knows only the server on its own machine, so it needs a fallback.
+fn data_log_client(config: &AgentConfig) -> DataLogClient {
+    let fallback = || {
+        let [own] = <[String; 1]>::try_from((config.heartbeat.as_ref()?.servers)()).ok()?;
+        let own: euston_client::ServerAddress = own.parse().ok()?;
+        (own.host().parse() == Ok(config.address)).then_some(())?;
+        let second =
+            euston_client::connect(vec![own.clone()], &config.ca_pem, Some(&config.identity));
+        Some((own, second.ok()?))
+    };
+    let client = DataLogClient::new(config.client.clone());
+    match fallback() {
+        Some((own, second)) => client.with_fallback(own, second),
+        None => client,
+    }
 }

@@ -217,6 +217,10 @@ async fn export(State(databases): State<Databases>, caller: Caller) -> Result<Re
         // It was never opened. SQLite reads an empty file as an empty database.
         None => (0, futures::stream::empty().boxed()),
     };
+    // A body that fails at once would close the connection before the client has the response's head.
+    let mut chunks = chunks.fuse();
+    let first = chunks.try_next().await.map_err(refused)?;
+    let chunks = futures::stream::iter(first.map(Ok)).chain(chunks);
     // On a task, so that a client that stops reading holds neither the permit nor a view of the file for long.
     let (sender, received) = tokio::sync::mpsc::channel(1);
     tokio::spawn(async move {

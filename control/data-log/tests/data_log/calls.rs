@@ -6,7 +6,7 @@ use euston_data::{Error, journal};
 use futures::future::ok;
 use futures::{StreamExt, stream};
 
-use crate::cluster::{Owner, Site, data_files, file_count, name};
+use crate::cluster::{Owner, Site, file_count, name};
 
 fn object(container: &str, object: &str) -> ObjectName {
     ObjectName {
@@ -125,11 +125,6 @@ async fn invalid_commits_and_imports_change_nothing() {
     );
     assert_eq!(server.export(&name).await, file);
     assert_eq!(file_count(&site.dir(0)), 1);
-
-    std::fs::write(&data_files(&site.dir(0))[0], [0; 1024]).unwrap();
-    let (_, mut chunks) = server.data.export(&name).await.unwrap();
-    let damaged = chunks.next().await.unwrap().unwrap_err();
-    assert!(server.data.is_local_failure(&damaged), "{damaged}");
 
     // While one caller is paused, another deletes the database, and it is created again.
     let paused = async {

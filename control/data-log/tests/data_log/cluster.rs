@@ -1,6 +1,8 @@
 //! Servers with a control plane's store and a data log each, and an owner that keeps a copy of its database.
 
+use std::fs::File;
 use std::net::SocketAddr;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,7 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use euston_data::log::*;
 use euston_data::{Error, Kind, Name, journal};
-use euston_data_log::{Catalog, Config, Limits, Service, Supervisor};
+use euston_data_log::{Catalog, Config, Damage, Limits, Service, Supervisor};
 use futures::TryStreamExt;
 use raft_store::{KeyRange, RangeRequest, Start, Store};
 use raft_store_peer::{PeerConfig, PeerNetwork};
@@ -226,12 +228,23 @@ impl Server {
     }
 
     pub async fn export(&self, name: &Name) -> Vec<u8> {
-        let (size, chunks) = retried(async || self.data.export(name).await)
-            .await
-            .unwrap();
-        let content = chunks.try_collect::<Vec<_>>().await.unwrap().concat();
+        retried(async || self.try_export(name).await).await.unwrap()
+    }
+
+    pub async fn try_export(&self, name: &Name) -> Result<Vec<u8>, Error> {
+        let (size, chunks) = self.data.export(name).await?;
+        let content = chunks.try_collect::<Vec<_>>().await?.concat();
         assert_eq!(content.len() as u64, size);
-        content
+        Ok(content)
+    }
+
+    /// Repairs what can be repaired, and returns what is lost.
+    pub async fn verify(&self) -> Vec<Damage> {
+        until("the repair", async || match self.data.verify().await {
+            Ok(damage) if damage.iter().all(|one| one.is_lost) => Ok(damage),
+            other => Err(other),
+        })
+        .await
     }
 }
 
@@ -245,6 +258,27 @@ pub fn data_files(dir: &Path) -> Vec<PathBuf> {
     let entries = dir.join("data-log/store/files").read_dir().unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
     paths.filter(|path| path.extension().is_none()).collect()
+}
+
+/// Inverts a byte, so that doing it twice undoes it.
+pub fn flip(path: &Path, at: u64) {
+    let (file, mut byte) = (
+        File::options().read(true).write(true).open(path).unwrap(),
+        [0],
+    );
+    file.read_exact_at(&mut byte, at).unwrap();
+    file.write_all_at(&[!byte[0]], at).unwrap();
+}
+
+/// Damages the newest snapshot or log file of the data log in a server's directory.
+pub fn flip_newest(dir: &Path, part: &str) {
+    let entries = dir.join("data-log/store").join(part).read_dir().unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path());
+    let paths = paths.filter(|path| {
+        path.extension()
+            .is_some_and(|kind| kind == "snapshot" || kind == "raftlog")
+    });
+    flip(&paths.max().unwrap(), 90);
 }
 
 pub struct Owner {

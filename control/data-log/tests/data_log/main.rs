@@ -6,4 +6,5 @@ mod calls;
 mod cluster;
 mod events;
 mod members;
+mod repair;
 mod simulation;

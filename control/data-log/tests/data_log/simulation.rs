@@ -1,5 +1,5 @@
-//! Seeded sequences of commits, takeovers, delayed calls and crashes, compared with a model. The log is compacted every
-//! few commits. The seed chooses the steps; the stores' own timing is real.
+//! Seeded sequences of commits, takeovers, delayed calls, crashes and damage, compared with a model. The log is compacted
+//! every few commits. The seed chooses the steps; the stores' own timing is real.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -9,7 +9,7 @@ use euston_data::log::{CHUNK_BYTES, Call, Confirm};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::cluster::{Owner, Site, name};
+use crate::cluster::{Owner, Site, data_files, flip, flip_newest, name};
 
 const STEPS: usize = 120;
 
@@ -36,7 +36,7 @@ async fn run(seed: u64) {
         let running: Vec<_> = servers.iter().flatten().collect();
         let server = running[random.random_range(0..running.len())];
         let at = format!("seed {seed}, step {step}");
-        match random.random_range(0..100) {
+        match random.random_range(0..115) {
             0..60 => {
                 let is_large = random.random_ratio(1, 20);
                 let length = random.random_range(1..30_000) + usize::from(is_large) * CHUNK_BYTES;
@@ -63,6 +63,23 @@ async fn run(seed: u64) {
                 assert_eq!(is_fenced, epoch < owner.ownership.epoch, "{at}: {result:?}");
             }
             85..92 => assert!(server.export(&name).await == owner.content, "{at}"),
+            // One server at a time, so that an intact copy exists whichever server stops next.
+            100.. if running.len() == 3 => {
+                for server in running {
+                    assert_eq!(server.verify().await, [], "{at}");
+                }
+                let number = random.random_range(0..3);
+                if random.random_ratio(1, 10) {
+                    servers[number].take().unwrap().stop().await;
+                    flip_newest(&site.dir(number), "snapshots");
+                    servers[number]
+                        .insert(site.restart(number).await)
+                        .joined()
+                        .await;
+                } else {
+                    damage_files(&site, number, &mut random);
+                }
+            }
             _ => match servers.iter().position(Option::is_none) {
                 Some(number) => servers[number] = Some(site.restart(number).await),
                 None => {
@@ -89,6 +106,24 @@ async fn run(seed: u64) {
     }
     for server in servers.into_iter().flatten() {
         server.stop().await;
+    }
+}
+
+fn damage_files(site: &Site, number: usize, random: &mut StdRng) {
+    for path in data_files(&site.dir(number)) {
+        let size = path.metadata().unwrap().len();
+        let at = random.random_range(0..size.max(1));
+        match random.random_range(0..5) {
+            0 | 1 if size > 0 => flip(&path, at),
+            2 if size > 0 => flip(&path.with_extension("crc"), at / 4096 * 4),
+            3 => fs::File::options()
+                .write(true)
+                .open(path)
+                .unwrap()
+                .set_len(at)
+                .unwrap(),
+            _ => fs::remove_file(path).unwrap(),
+        }
     }
 }
 

@@ -3,18 +3,23 @@
 //! The API client moves to another server after a 503, and after two seconds of silence. A caller that repeats a call
 //! after a transient error therefore reaches a working server long before the timeouts here.
 
+mod fallback;
+
 use async_trait::async_trait;
 use bytes::Bytes;
+use euston_client::{ServerAddress, Servers};
 use euston_data::log::{
     self, CALL_TIMEOUT, Call, MEDIA_TYPE, PATH, RESPONSE_BYTES_MAX, Reply, Response,
 };
 use euston_data::{DataLog, Error, Name};
 use euston_shares::{Pool, Tenant};
+use fallback::Fallback;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use kube::client::Body;
 use prost::Message;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -30,6 +35,7 @@ const BULK_CALLS_MAX: usize = 64;
 /// Sends each call as one request to the API server.
 pub struct DataLogClient {
     client: kube::Client,
+    fallback: Option<Arc<Fallback>>,
     calls: Pool,
     bulk_calls: Pool,
 }
@@ -39,17 +45,23 @@ impl DataLogClient {
     pub fn new(client: kube::Client) -> Self {
         Self {
             client,
+            fallback: None,
             calls: Pool::new(CALLS_MAX),
             bulk_calls: Pool::new(BULK_CALLS_MAX),
         }
     }
 
+    /// For a client that knows only the server `own`. While that cannot serve the data log, calls go to the other servers
+    /// through a second client.
+    #[must_use]
+    pub fn with_fallback(mut self, own: ServerAddress, second: (kube::Client, Servers)) -> Self {
+        self.fallback = Some(Fallback::new((self.client.clone(), own), second));
+        self
+    }
+
     async fn post(&self, request: log::Request) -> Result<Reply, Error> {
-        let request = Request::post(PATH)
-            .header(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE))
-            .body(Body::from(request.encode_to_vec()))
-            .map_err(|error| Error::Invalid(format!("cannot build the request: {error}")))?;
-        let response = self.client.send(request).await;
+        let other = self.fallback.as_deref().and_then(Fallback::client);
+        let response = other.unwrap_or(&self.client).send(encode(&request)?).await;
         let response = response.map_err(|error| {
             let why = format!("no server can be reached: {error}");
             match euston_client::errors::is_unsent(&error) {
@@ -58,6 +70,11 @@ impl DataLogClient {
             }
         })?;
         let (parts, body) = response.into_parts();
+        if let (StatusCode::SERVICE_UNAVAILABLE, Some(fallback), None) =
+            (parts.status, &self.fallback, other)
+        {
+            fallback.activate(request.namespace, request.name);
+        }
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(|error| {
             Error::Unknown(format!("the server's response was interrupted: {error}"))
@@ -96,6 +113,13 @@ impl DataLog for DataLogClient {
         let late = |_| Error::Unknown(format!("the server did not respond within {limit:?}"));
         timeout(limit, self.post(request)).await.map_err(late)?
     }
+}
+
+fn encode(request: &log::Request) -> Result<Request<Body>, Error> {
+    Request::post(PATH)
+        .header(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE))
+        .body(Body::from(request.encode_to_vec()))
+        .map_err(|error| Error::Invalid(format!("cannot build the request: {error}")))
 }
 
 fn interpret(
@@ -153,7 +177,7 @@ mod tests {
                 .header(CONTENT_TYPE, MEDIA_TYPE)
                 .body(Body::from(body))
         });
-        let client = std::sync::Arc::new(DataLogClient::new(kube::Client::new(server, "default")));
+        let client = Arc::new(DataLogClient::new(kube::Client::new(server, "default")));
         for call in [
             Call::Read(Default::default()),
             Call::Confirm(Default::default()),
