@@ -21,6 +21,11 @@ const RETRIES: Policy = Policy {
     max_retry_after: Duration::from_secs(60 * 60),
 };
 
+/// Below nginx's default limit. A proxy may close the connection on a larger request before its 413 can be read.
+const BODY_BYTES_MAX: usize = 1_000_000;
+/// Keeps a collector that responds 413 to everything from getting a request for each record.
+const BODY_BYTES_MIN: usize = 16_000;
+
 /// Stops an exporter, and disconnects when its thread has ended.
 pub(crate) type Running = (&'static Control, mpsc::Receiver<()>);
 
@@ -50,6 +55,8 @@ struct Exporter<'a, T> {
     queue: &'a Queue<T>,
     client: Client,
     retries: Policy,
+    /// For requests with several records. A 413 lowers it.
+    body_bytes_max: usize,
     unavailable: Warning,
     advice: Warning,
     /// The last message in the log says that records are being held.
@@ -62,6 +69,7 @@ impl<'a, T: Record> Exporter<'a, T> {
             queue,
             client,
             retries,
+            body_bytes_max: BODY_BYTES_MAX,
             unavailable: Warning::default(),
             advice: Warning::default(),
             reported_unavailable: false,
@@ -77,21 +85,37 @@ impl<'a, T: Record> Exporter<'a, T> {
             }
             let is_closed = queue.control.is_closed();
             let batch = queue.take_batch();
-            let count = batch.len() as u64;
-            match (count, is_closed) {
-                (0, true) => return,
-                (0, false) => continue,
-                _ => {}
+            if batch.is_empty() && is_closed {
+                return;
             }
-            match self.deliver(encode(process, batch)).await {
-                Outcome::Accepted { rejected, message } => self.accepted(count, rejected, &message),
-                Outcome::Unavailable { cause, .. } if queue.control.is_closed() => {
-                    let count = count + queue.len() as u64;
-                    return queue.tally.lost(Loss::ExportFailed, count, &cause);
+            let (mut rest, mut length) = (&batch[..], batch.len());
+            while !rest.is_empty() {
+                length = length.min(rest.len());
+                let body = encode(process, &rest[..length]);
+                let (count, bytes) = (length as u64, body.len());
+                if bytes > self.body_bytes_max && length > 1 {
+                    length = length.div_ceil(2);
+                    continue;
                 }
-                Outcome::Unavailable { cause, .. } | Outcome::Refused(cause) => {
-                    queue.tally.lost(Loss::ExportFailed, count, &cause);
+                match self.deliver(body).await {
+                    Outcome::Accepted { rejected, message } => {
+                        self.accepted(count, rejected, &message)
+                    }
+                    Outcome::TooLarge(_) if length > 1 && bytes > BODY_BYTES_MIN => {
+                        self.body_bytes_max = BODY_BYTES_MIN.max(bytes / 2);
+                        continue;
+                    }
+                    Outcome::Unavailable { cause, .. } if queue.control.is_closed() => {
+                        let count = (rest.len() + queue.len()) as u64;
+                        return queue.tally.lost(Loss::ExportFailed, count, &cause);
+                    }
+                    Outcome::Unavailable { cause, .. }
+                    | Outcome::Refused(cause)
+                    | Outcome::TooLarge(cause) => {
+                        queue.tally.lost(Loss::ExportFailed, count, &cause);
+                    }
                 }
+                rest = &rest[length..];
             }
         }
     }
@@ -148,10 +172,10 @@ impl<'a, T: Record> Exporter<'a, T> {
 }
 
 /// One request, with a resource for each source.
-fn encode<T: Record>(process: &Pairs, batch: Vec<(Source, T)>) -> Bytes {
-    let mut by_source: HashMap<Source, Vec<T>> = HashMap::new();
+fn encode<T: Record>(process: &Pairs, batch: &[(Source, T)]) -> Bytes {
+    let mut by_source: HashMap<&Source, Vec<T>> = HashMap::new();
     for (source, record) in batch {
-        by_source.entry(source).or_default().push(record);
+        by_source.entry(source).or_default().push(record.clone());
     }
     let mut body = Vec::new();
     for (source, records) in by_source {

@@ -18,6 +18,7 @@ use std::time::SystemTime;
 
 static QUEUE: OnceLock<Queue<Line>> = OnceLock::new();
 
+#[derive(Clone)]
 pub(crate) struct Line {
     pub(crate) at: SystemTime,
     pub(crate) stream: &'static str,

@@ -14,6 +14,8 @@ pub(crate) enum Outcome {
     Accepted { rejected: u64, message: String },
     /// The batch must not be sent again.
     Refused(String),
+    /// The batch can be sent again in smaller parts.
+    TooLarge(String),
     /// The batch can be sent again.
     Unavailable {
         cause: String,
@@ -49,6 +51,9 @@ impl Outcome {
             "" => format!("the collector responded {status}"),
             message => format!("the collector responded {status}: {}", short(message)),
         };
+        if status == StatusCode::PAYLOAD_TOO_LARGE {
+            return Self::TooLarge(cause);
+        }
         // OTLP allows a retry only after 429, 502, 503 and 504.
         if !euston_retry::is_transient(status) || matches!(status.as_u16(), 408 | 500) {
             return Self::Refused(cause);

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 
 /// A span or log line.
-pub(crate) trait Record: Send + Sized + 'static {
+pub(crate) trait Record: Clone + Send + 'static {
     /// What counts toward the queue's limit in bytes.
     fn bytes(&self) -> usize;
 

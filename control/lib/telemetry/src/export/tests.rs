@@ -203,6 +203,29 @@ async fn a_burst_of_10000_lines_reaches_a_slow_collector_in_order() {
 }
 
 #[tokio::test]
+async fn requests_stay_below_1_mib_and_are_split_after_a_413() {
+    let fixture = Fixture::new(&[], vec![reply(413, None, Vec::new())]).await;
+    let burst: Vec<_> = (0..900).map(|number| format!("{number:3000}")).collect();
+    fixture.push(&burst);
+    assert_eq!(fixture.export(settled(900)).await.exported, 900);
+    let refused = fixture.requests.lock().remove(0).1.len();
+    assert!(refused * 3000 < 1 << 20, "{refused}");
+    assert!(fixture.received() == burst);
+    let requests = fixture.requests.lock();
+    assert!(requests.iter().all(|one| one.1.len() <= refused / 2));
+}
+
+#[tokio::test]
+async fn only_the_record_that_is_too_large_is_dropped() {
+    let replies = [413, 413].map(|status| reply(status, None, Vec::new()));
+    let fixture = Fixture::new(&[], replies.into()).await;
+    fixture.push(["x".repeat(20_000), "small".into()]);
+    let counts = fixture.export(settled(2)).await;
+    assert_eq!((counts.export_failed, counts.exported), (1, 1));
+    assert_eq!(fixture.warnings("413"), 1);
+}
+
+#[tokio::test]
 async fn records_are_held_for_as_long_as_the_collector_requests() {
     let replies = vec![reply(429, Some("1"), Vec::new()), None];
     let fixture = Fixture::new(&SINGLY, replies).await;
