@@ -134,6 +134,16 @@ impl ApiArgs {
         Ok(options)
     }
 
+    /// The same without removing rotated audit logs.
+    pub(crate) fn check(&self) -> anyhow::Result<()> {
+        let keeping = Self {
+            audit_log_maxbackup: 0,
+            audit_log_maxage: 0,
+            ..self.clone()
+        };
+        keeping.options().map(drop)
+    }
+
     fn audit_log(&self) -> anyhow::Result<Option<AuditLog>> {
         let Some(path) = &self.audit_log_path else {
             return Ok(None);

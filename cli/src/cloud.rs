@@ -9,8 +9,8 @@ use euston_client::ServerAddress;
 use euston_cloud::provider::{Exec, ExecConfig, Local, LocalConfig};
 use euston_cloud::{Cloud, CloudProvider, JoinTarget, Settings, Timing};
 use euston_machine::text_file;
-use euston_plane::Pki;
 use euston_scheduler::Profile;
+use euston_tls::Authority;
 use serde::Deserialize;
 
 use crate::parse::duration;
@@ -57,10 +57,10 @@ struct LocalSection {
 }
 
 /// What differs between `euston dev` and `euston server`.
-pub(crate) struct Host<'a> {
+pub(crate) struct Host {
     pub(crate) provider: Option<Provider>,
     pub(crate) profiles: Vec<Profile>,
-    pub(crate) pki: &'a Pki,
+    pub(crate) authority: Arc<Authority>,
     pub(crate) servers: Box<dyn Fn() -> Vec<String> + Send + Sync>,
     pub(crate) agent_port: u16,
     pub(crate) local_directory: PathBuf,
@@ -69,7 +69,7 @@ pub(crate) struct Host<'a> {
 }
 
 impl CloudArgs {
-    pub(crate) fn build(&self, host: Host<'_>) -> anyhow::Result<Option<Cloud>> {
+    pub(crate) fn build(&self, host: Host) -> anyhow::Result<Option<Cloud>> {
         let path = self.cloud_config.as_deref();
         match (host.provider, path) {
             (None, _) => return Ok(None),
@@ -88,7 +88,7 @@ impl CloudArgs {
             Some(path) => format!("cannot use the cloud configuration {}", path.display()),
             None => "cannot start the cloud provider".to_owned(),
         })?;
-        let (authority, members) = (host.pki.authority.clone(), host.servers);
+        let (authority, members) = (host.authority, host.servers);
         Ok(Some(Cloud::Managed(Arc::new(Settings {
             provider,
             join: Arc::new(move || JoinTarget {
@@ -116,7 +116,7 @@ fn read(path: &Path) -> anyhow::Result<File> {
     Ok(file)
 }
 
-fn provider(file: File, host: &Host<'_>) -> anyhow::Result<Arc<dyn CloudProvider>> {
+fn provider(file: File, host: &Host) -> anyhow::Result<Arc<dyn CloudProvider>> {
     let local = match (host.provider == Some(Provider::Exec), file.exec, file.local) {
         (true, Some(exec), None) => return Ok(Arc::new(Exec::new(exec).context("exec.command")?)),
         (true, ..) => {

@@ -1,9 +1,11 @@
 //! The flags for the ports on which nodes serve Ingresses and DNS.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
+use anyhow::bail;
 use clap::Args;
 use euston_agent::{AgentConfig, ListenPort};
+use euston_supervisor::protocol::Port;
 
 /// The ports of a node that are for the world outside.
 #[derive(Args, Debug, Clone)]
@@ -24,6 +26,35 @@ pub(crate) struct GatewayArgs {
 }
 
 impl GatewayArgs {
+    /// The ports that the flags require of a node at `address`.
+    pub(crate) fn ports(&self, address: IpAddr) -> anyhow::Result<Vec<Port>> {
+        let fixed = |port| match port {
+            Some(ListenPort::Fixed(port)) => Some(port),
+            _ => None,
+        };
+        let wanted = [
+            ("also-at", self.also_at.first().map(|_| 0), false),
+            ("ingress-http", fixed(self.ingress_http), false),
+            ("ingress-https", fixed(self.ingress_https), false),
+            ("dns-port", self.dns_port, false),
+            ("dns-port", self.dns_port, true),
+        ];
+        let mut ports: Vec<Port> = Vec::new();
+        for (flag, port, is_udp) in wanted {
+            let Some(port) = port else { continue };
+            let conflicts = |other: &&Port| other.address.port() == port && other.flag != flag;
+            if let Some(other) = ports.iter().find(conflicts) {
+                bail!("--{} and --{flag} are both {port}", other.flag);
+            }
+            ports.extend([&address].into_iter().chain(&self.also_at).map(|ip| Port {
+                flag: flag.to_owned(),
+                address: SocketAddr::new(*ip, port),
+                is_udp,
+            }));
+        }
+        Ok(ports)
+    }
+
     /// Applies the flags to a node's configuration.
     pub(crate) fn settle(&self, config: &mut AgentConfig) {
         config.ingress_http = self.ingress_http.unwrap_or_default();

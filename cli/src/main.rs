@@ -37,6 +37,7 @@ mod node_process;
 mod output;
 mod parse;
 mod partial_file;
+mod preflight;
 mod project;
 mod proxy;
 mod registration;
@@ -49,6 +50,7 @@ mod sessions;
 mod signals;
 mod snapshot;
 mod spin_project;
+mod status;
 mod store;
 mod streaming;
 mod token;
@@ -56,13 +58,15 @@ mod version;
 mod volume;
 
 use std::ffi::OsString;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::process::ExitCode;
 
 use args::{Cli, Command};
 use clap::{CommandFactory, Parser};
-use euston_machine::{systemd, telemetry};
+use euston_machine::{ownership, systemd, telemetry};
 use euston_supervisor::reload::{Inheritance, Invocation};
 use euston_supervisor::{protocol, sandbox_host};
+use futures::FutureExt;
 use node_plan::Flags;
 
 #[allow(unsafe_code)] // see SAFETY
@@ -101,13 +105,23 @@ fn main() -> ExitCode {
     };
     let cli = Cli::parse_from(&arguments);
     if is_plan {
-        let plan = Flags::parse(&arguments).and_then(|flags| flags.plan(&cli.command));
-        let printed = plan.and_then(|plan| output::text(&serde_json::to_string(&plan)?));
+        let printed = executor::block_on(async {
+            let mut plan = Flags::parse(&arguments)?.plan(&cli.command)?;
+            plan.needs = Some(preflight::configuration(&cli.command).await?);
+            output::text(&serde_json::to_string(&plan)?)
+        });
         return printed.map_or_else(|error| usage_error(&error), |()| ExitCode::SUCCESS);
     }
     logging::start(&cli.global.logging, cli.global.verbose);
     let logging = cli.global.logging.clone();
-    let result = executor::block_on(run(cli, &arguments, &mut inheritance));
+    let result = executor::block_on(async {
+        let running = AssertUnwindSafe(Box::pin(run(cli, &arguments, &mut inheritance)));
+        let ended = running.catch_unwind().await;
+        ended.unwrap_or_else(|panic| match inheritance {
+            Some(_) => Err(anyhow::anyhow!("the new binary panicked at its start")),
+            None => resume_unwind(panic),
+        })
+    });
     logging::flush();
     let result = match (result, inheritance) {
         (Ok(Some(next)), _) => Err(next.exec()),
@@ -128,6 +142,9 @@ async fn run(
     arguments: &[OsString],
     inheritance: &mut Option<Inheritance>,
 ) -> anyhow::Result<Option<Inheritance>> {
+    if inheritance.is_none() {
+        preflight::environment(&cli.command)?;
+    }
     systemd::keep_alive();
     let exports = match &cli.command {
         Command::Dev(_) | Command::Server(_) => true,
@@ -147,7 +164,13 @@ async fn run(
             let invocation = invocation(&cli.command, arguments, inheritance)?;
             Box::pin(agent::run(options, format, invocation)).await
         }
-        _ => Box::pin(run_command(cli)).await.map(|()| None),
+        command => {
+            let data_dir = preflight::offline_data_dir(command, arguments);
+            let outcome = Box::pin(run_command(cli)).await;
+            // A command that fails may have created files too.
+            let returned = data_dir.map_or(Ok(()), |dir| ownership::return_to_owner(&dir));
+            outcome.and(returned).map(|()| None)
+        }
     }
 }
 
@@ -184,6 +207,7 @@ async fn run_command(cli: Cli) -> anyhow::Result<()> {
         Command::App(args) => Box::pin(app::run(&args, &global)).await,
         Command::Secret(args) => Box::pin(secret::run(&args, &global)).await,
         Command::Dashboard(options) => Box::pin(dashboard::run(options, &global)).await,
+        Command::Status(args) => Box::pin(status::run(&args, &global)).await,
         Command::Token(command) => token::run(command, &global).await,
         Command::Member(command) => member::run(command, &global).await,
         Command::Certificate(command) => Box::pin(certificate::run(command, &global)).await,

@@ -121,11 +121,11 @@ impl Flags {
 
     pub(crate) fn plan(&self, command: &Command) -> anyhow::Result<Plan> {
         let (name, address, server) = match command {
-            Command::Server(args) => (&args.name, args.address, Some(args)),
-            Command::Agent(args) => (&args.name, args.address, None),
+            Command::Server(args) => (args.name()?, args.address, Some(args)),
+            Command::Agent(args) => (args.name()?, args.address, None),
             _ => bail!("only a server and an agent have a node's process"),
         };
-        let (name, address) = (machine::name(name.as_deref())?, machine::address(address)?);
+        let address = machine::address(address)?;
         let mut fixed = BTreeMap::from([
             ("name".to_owned(), name.clone()),
             ("address".to_owned(), address.to_string()),
@@ -167,6 +167,7 @@ impl Flags {
         Ok(Plan {
             version: VERSION,
             fixed,
+            needs: None,
             node: server.is_none_or(|args| !args.no_agent).then_some(node),
         })
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use euston_agent::HollowNodes;
+use euston_tls::Identity;
 
 use crate::config_flag::ConfigFile;
 use crate::gateway::GatewayArgs;
@@ -21,7 +22,7 @@ Examples:
 pub(crate) struct AgentArgs {
     #[command(flatten)]
     pub(crate) config: ConfigFile,
-    /// Node name [default: the host name]
+    /// Node name [default: the name in the data directory, or the host name]
     #[arg(long)]
     pub(crate) name: Option<String>,
     /// Data directory. Once it is initialised, --token is not needed
@@ -58,4 +59,15 @@ pub(crate) struct AgentArgs {
     pub(crate) pods: PodArgs,
     #[command(flatten)]
     pub(crate) gateway: GatewayArgs,
+}
+
+impl AgentArgs {
+    pub(crate) fn name(&self) -> anyhow::Result<String> {
+        let stored = || {
+            let identity = Identity::load(&self.data_dir.join("pki"), "node").ok()??;
+            let subject = identity.subject().ok()?.common_name;
+            subject.strip_prefix("system:node:").map(str::to_owned)
+        };
+        euston_machine::machine::name(self.name.clone().or_else(stored).as_deref())
+    }
 }

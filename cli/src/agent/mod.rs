@@ -37,12 +37,7 @@ pub(crate) async fn run(
     format: Format,
     invocation: Invocation<'_>,
 ) -> anyhow::Result<Option<Inheritance>> {
-    if let Some(Provider::Local | Provider::Exec) = args.pods.registration.cloud_provider {
-        bail!(
-            "an agent accepts only --cloud-provider external; the other providers run in the servers"
-        );
-    }
-    args.images.providers()?;
+    check(args)?;
     if let Some(parent) = args.parent_pid {
         tokio::spawn(exit_with(parent));
     }
@@ -54,10 +49,7 @@ pub(crate) async fn run(
         place = service.lock(&args.data_dir) => place?,
         () = signals.next() => return Ok(None),
     };
-    let (name, address) = (
-        machine::name(args.name.as_deref())?,
-        machine::address(args.address)?,
-    );
+    let (name, address) = (args.name()?, machine::address(args.address)?);
     let (node, is_reloading) = (service.supervisor.node(), service.is_reloading());
     let start = async {
         if !is_reloading {
@@ -95,7 +87,7 @@ pub(crate) async fn run(
                 format,
             )?;
         }
-        service.run().await
+        service.run(async |_| Ok(())).await
     };
     let outcome = tokio::select! {
         biased;
@@ -125,6 +117,16 @@ pub(crate) async fn run(
         bail!("forced exit on a second signal; pods were not drained");
     }
     outcome.map(|_| None)
+}
+
+/// Rejects flags and files with which the node cannot run.
+pub(crate) fn check(args: &AgentArgs) -> anyhow::Result<()> {
+    if let Some(Provider::Local | Provider::Exec) = args.pods.registration.cloud_provider {
+        bail!(
+            "an agent accepts only --cloud-provider external; the other providers run in the servers"
+        );
+    }
+    args.images.providers().map(drop)
 }
 
 /// Ends this process when it is no longer a child of `parent`.

@@ -16,7 +16,7 @@ pub(super) fn build(
     args.cloud.build(Host {
         provider: args.pods.registration.cloud_provider,
         profiles: args.scheduling.profiles()?,
-        pki,
+        authority: pki.authority.clone(),
         servers: Box::new(move || vec![url.clone()]),
         agent_port: args.agent_port,
         local_directory: data_dir.path().join("cloud"),

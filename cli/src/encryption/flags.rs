@@ -1,6 +1,6 @@
 //! The flags for encryption at rest.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use euston_plane::encryption::ProviderKeys;
 
@@ -16,9 +16,15 @@ pub(crate) struct EncryptionArgs {
 }
 
 impl EncryptionArgs {
+    pub(crate) fn file(&self) -> Option<&Path> {
+        self.encryption_provider_config.as_deref()
+    }
+
     /// Reads and validates the file that the flags name.
     pub(crate) fn load(&self) -> anyhow::Result<ProviderKeys> {
-        let path = self.encryption_provider_config.as_deref();
-        ProviderKeys::load(path, self.encryption_provider_config_automatic_reload)
+        ProviderKeys::load(
+            self.file(),
+            self.encryption_provider_config_automatic_reload,
+        )
     }
 }

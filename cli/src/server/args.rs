@@ -31,7 +31,7 @@ Examples:
 pub(crate) struct ServerArgs {
     #[command(flatten)]
     pub(crate) config: ConfigFile,
-    /// Name of this server and its node [default: the host name]
+    /// Name of this server and its node [default: the name in the data directory, or the host name]
     #[arg(long)]
     pub(crate) name: Option<String>,
     /// Data directory. Once it is initialised, --join and --token are not needed
@@ -91,6 +91,13 @@ pub(crate) struct ServerArgs {
     pub(crate) encryption: EncryptionArgs,
     #[command(flatten)]
     pub(crate) cloud: CloudArgs,
+}
+
+impl ServerArgs {
+    pub(crate) fn name(&self) -> anyhow::Result<String> {
+        let stored = || raft_store::Config::new("", self.data_dir.join("store")).stored_name();
+        euston_machine::machine::name(self.name.clone().or_else(stored).as_deref())
+    }
 }
 
 /// Flags for backups.

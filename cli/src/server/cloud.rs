@@ -1,25 +1,29 @@
 //! The cloud provider of `euston server`.
 
+use std::sync::Arc;
+
 use euston_cloud::Cloud;
-use euston_plane::Pki;
+use euston_tls::Authority;
+use raft_store::Store;
 
 use super::args::ServerArgs;
 use crate::cloud::Host;
 
+/// Without a store, the provider only serves to check the flags.
 pub(super) fn build(
     args: &ServerArgs,
-    pki: &Pki,
-    store: &raft_store::Store,
+    authority: Arc<Authority>,
+    store: Option<Store>,
 ) -> anyhow::Result<Option<Cloud>> {
-    let (store, user) = (store.clone(), rustix::process::getuid().as_raw());
+    let user = rustix::process::getuid().as_raw();
     args.cloud.build(Host {
         provider: args.pods.registration.cloud_provider,
         profiles: args.scheduling.profiles()?,
-        pki,
+        authority,
         servers: Box::new(move || {
             store
-                .members()
-                .into_iter()
+                .iter()
+                .flat_map(Store::members)
                 .flat_map(|member| member.client_urls)
                 .collect()
         }),

@@ -18,7 +18,7 @@ use crate::output::Format;
 use crate::signals::Signals;
 
 pub(crate) use args::ServerArgs;
-pub(crate) use launch::prepare;
+pub(crate) use launch::{check, prepare};
 
 /// Runs the server until a signal, or until a part of it fails. After a reload, returns what the new binary continues with.
 ///
@@ -63,7 +63,9 @@ pub(crate) async fn run(
             service.ready(&server.place);
             summary::show(&server, started, format)?;
         }
-        service.run().await
+        service
+            .run(async |needs| launch::check_keys(&server, needs).await)
+            .await
     };
     let outcome = tokio::select! {
         outcome = Box::pin(serve) => outcome,

@@ -5,14 +5,14 @@
 //! | | [`preload`] compiles the running images. It changes nothing but the code cache |
 //! | Stops writing to the API and the data directory, and stops accepting: [`HandoverStep::Yielded`] | |
 //! | Finishes its requests | Starts the HTTP components, loads its routes and accepts |
-//! | Stops the pods that cannot run twice, and releases its databases: [`HandoverStep::Released`] | Starts those pods |
+//! | Stops the pods that cannot run twice, and releases its databases: [`HandoverStep::Released`] | Starts each of those pods when it is released |
 //! | Exits after its last request | |
 //!
 //! After a crash there is only the right column, without the first row.
 
 use crate::agent::Agent;
 use crate::config::AgentError;
-use crate::succession::{Predecessor, RETURN_MAX};
+use crate::succession::{Predecessor, RETURN_MAX, Uses};
 use crate::worker::WorkerContext;
 use crate::{checkpoint, images};
 use euston_client::EventType;
@@ -138,6 +138,20 @@ impl Agent {
         self,
         report: Box<dyn Fn(HandoverStep) + Send + Sync>,
     ) -> BoxFuture<'static, ()> {
+        self.hand_over_pods(report, Box::new(|_| {}))
+    }
+
+    /// Lets a pod start that the previous process has released in [`Self::hand_over_pods`].
+    pub fn release_pod(&self, uid: &str) {
+        self.workers.launcher.succession.release(uid);
+    }
+
+    /// As [`Self::hand_over`], and calls `released` with each uid of [`HandoverStep::Yielded`] as soon as that pod may start.
+    pub fn hand_over_pods(
+        self,
+        report: Box<dyn Fn(HandoverStep) + Send + Sync>,
+        released: Box<dyn Fn(&str) + Send + Sync>,
+    ) -> BoxFuture<'static, ()> {
         let table = self.node.table.clone();
         Box::pin(async move {
             let demand = async {
@@ -152,13 +166,17 @@ impl Agent {
                 }
             };
             tokio::select! {
-                () = Box::pin(self.leave(&*report)) => {}
+                () = Box::pin(self.leave(&*report, &*released)) => {}
                 () = demand => {}
             }
         })
     }
 
-    async fn leave(self, report: &(dyn Fn(HandoverStep) + Send + Sync)) {
+    async fn leave(
+        self,
+        report: &(dyn Fn(HandoverStep) + Send + Sync),
+        released: &(dyn Fn(&str) + Send + Sync),
+    ) {
         let (net, succession) = (&self.workers.net, &self.workers.launcher.succession);
         self.events.stop_deliveries();
         self.workers.checkpoint.close().await;
@@ -182,14 +200,40 @@ impl Agent {
         let quiet = join_all(all.values().flatten().map(|ip| net.quiet(*ip, LINGER)));
         let idle = async { tokio::join!(gateway.idle(), self.node_ports.idle(), quiet) };
         let _ = timeout(LINGER, idle).await;
+        let manager = &self.manager;
+        let pods = Vec::from_iter(exclusive.iter().map(|uid| (uid, manager.uses(uid))));
+        let stopped = |is_awaited: fn(&Uses) -> bool| {
+            let awaited = pods.iter().filter(|(_, uses)| is_awaited(uses));
+            join_all(awaited.map(|(uid, _)| manager.stopped(uid)))
+        };
+        let (databases_released, api_stopped) = (&CancellationToken::new(), &self.api_stopped);
+        let each_pod = join_all(pods.iter().map(|(uid, uses)| async move {
+            manager.stopped(uid).await;
+            if uses.databases {
+                databases_released.cancelled().await;
+            }
+            // A transfer of a volume is a request to the node's API.
+            if uses.claims {
+                api_stopped.cancelled().await;
+            }
+            released(uid);
+        }));
+        let shared_parts = async {
+            stopped(|uses| uses.databases).await;
+            self.databases.stop().await;
+            databases_released.cancel();
+            // The next process cannot publish events before this link ends, so it does not wait for commands' clients.
+            let _ = tokio::join!(
+                stopped(|uses| uses.handlers),
+                timeout(LINGER, stopped(|_| true))
+            );
+            self.stops.event_link.cancel();
+        };
         let release = async {
             net.migration().keep_only(overlapping.values().copied());
             succession.stop_exclusive.cancel();
-            self.manager.stopped(&exclusive).await;
-            // A transfer of a volume is a request to the node's API.
-            tokio::join!(self.databases.stop(), self.api_stopped.cancelled());
+            tokio::join!(each_pod, shared_parts, api_stopped.cancelled());
             self.stops.socket_links.cancel();
-            self.stops.event_link.cancel();
             report(HandoverStep::Released);
         };
         self.manager.links.close();

@@ -71,3 +71,8 @@ pub use eviction::threshold::{BadThreshold, EvictionThresholds};
 pub use handover::{HandoverStep, preload};
 pub use hollow::{HollowConfig, HollowNodes, TAINT as HOLLOW_TAINT};
 pub use succession::{Predecessor, Supervision};
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::volumes::claims::set_accessible_host_paths;
+}

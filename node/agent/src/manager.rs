@@ -10,7 +10,7 @@ use crate::pod::desired::Role;
 use crate::pod::state::EndCause;
 use crate::status_writer::PodId;
 use crate::streams::live::LiveContainer;
-use crate::succession::Returning;
+use crate::succession::{Returning, Uses};
 use crate::volumes::orphans;
 use crate::worker::{self, Input, WorkerContext, WorkerStatus};
 use ahash::{AHashMap, AHashSet};
@@ -448,14 +448,30 @@ impl Manager {
         self.workers.lock().iter().filter_map(can_overlap).collect()
     }
 
-    /// Waits until the workers of these pods have ended.
-    pub(crate) async fn stopped(&self, uids: &[String]) {
-        for uid in uids {
-            let published = (self.workers.lock().get(&**uid)).map(|one| one.published.clone());
-            if let Some(mut published) = published {
-                // It fails when the worker has dropped the sender.
-                let _ = published.wait_for(|_| false).await;
-            }
+    /// What a pod uses of the parts that pass to the next process as a whole.
+    pub(crate) fn uses(&self, uid: &str) -> Uses {
+        let workers = self.workers.lock();
+        let Some(handle) = workers.get(uid) else {
+            return Uses::default();
+        };
+        let (input, published) = (handle.input.borrow(), handle.published.borrow());
+        let live = || published.live.iter().map(|(_, one)| &one.application);
+        let mut volumes = input.pod.spec().volumes.iter().flatten();
+        Uses {
+            // A pod that is between two starts may need one next.
+            databases: published.live.is_empty() || live().any(|one| one.has_sqlite()),
+            handlers: live().any(|one| one.has_handlers()),
+            claims: volumes
+                .any(|one| one.persistent_volume_claim.is_some() || one.ephemeral.is_some()),
+        }
+    }
+
+    /// Waits until the worker of a pod has ended.
+    pub(crate) async fn stopped(&self, uid: &str) {
+        let published = (self.workers.lock().get(uid)).map(|one| one.published.clone());
+        if let Some(mut published) = published {
+            // It fails when the worker has dropped the sender.
+            let _ = published.wait_for(|_| false).await;
         }
     }
 

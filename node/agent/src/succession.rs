@@ -52,12 +52,21 @@ pub(crate) struct Returning {
     pub(crate) starting: Option<TaskTrackerToken>,
 }
 
+/// What a pod that cannot run twice shares with others.
+#[derive(Default)]
+pub(crate) struct Uses {
+    pub(crate) databases: bool,
+    /// Their calls in progress may publish events.
+    pub(crate) handlers: bool,
+    pub(crate) claims: bool,
+}
+
 /// The state of both directions.
 #[derive(Default)]
 pub(crate) struct Succession {
     pub(crate) predecessor: Option<Predecessor>,
-    /// The pods that the predecessor must stop first.
-    exclusive: AHashSet<String>,
+    /// The pods that the predecessor must stop first. Each token is cancelled when it has.
+    exclusive: AHashMap<String, CancellationToken>,
     held_back: AHashMap<u64, (Instant, Timestamp)>,
     /// By uid, until each pod's worker takes its entry.
     pub(crate) returning: Mutex<AHashMap<String, Returning>>,
@@ -74,8 +83,15 @@ pub(crate) struct Succession {
 impl Succession {
     pub(crate) fn new(mut predecessor: Option<Predecessor>, held_back: &[(u64, Duration)]) -> Self {
         let exclusive = match &mut predecessor {
-            Some(Predecessor::Running { exclusive, .. }) => exclusive.drain(..).collect(),
-            _ => AHashSet::new(),
+            Some(Predecessor::Running {
+                exclusive,
+                released,
+                ..
+            }) => {
+                let with_token = |uid| (uid, released.child_token());
+                exclusive.drain(..).map(with_token).collect()
+            }
+            _ => AHashMap::new(),
         };
         let until = |&(tag, time): &(u64, Duration)| {
             let wall = Timestamp::now().checked_add(time).ok()?;
@@ -101,10 +117,14 @@ impl Succession {
 
     /// Completes when this process may run, and also delete, a pod.
     pub(crate) async fn released(&self, uid: &str) {
-        if let Some(Predecessor::Running { released, .. }) = &self.predecessor
-            && self.exclusive.contains(uid)
-        {
+        if let Some(released) = self.exclusive.get(uid) {
             released.cancelled().await;
+        }
+    }
+
+    pub(crate) fn release(&self, uid: &str) {
+        if let Some(released) = self.exclusive.get(uid) {
+            released.cancel();
         }
     }
 

@@ -228,6 +228,20 @@ impl Application {
             && parts.triggers.is_empty()
     }
 
+    /// Whether it may use a SQLite database that a node runs.
+    pub fn has_sqlite(&self) -> bool {
+        self.0.has_sqlite
+    }
+
+    /// Whether the host calls it, for requests, schedules or messages.
+    pub fn has_handlers(&self) -> bool {
+        let parts = &*self.0;
+        parts.listener.is_some()
+            || parts.schedules.is_some()
+            || parts.subscriber.is_some()
+            || !parts.triggers.is_empty()
+    }
+
     /// Its HTTP server; `None` for a command.
     pub fn listener(&self) -> Option<&Arc<Listener>> {
         self.0.listener.as_ref()

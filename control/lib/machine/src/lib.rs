@@ -2,7 +2,7 @@
 //!
 //! | Module | Responsibility |
 //! | --- | --- |
-//! | [`data_dir`], [`permissions`], [`kubeconfig`] | The data directory: layout, lock, modes, and the administrator's kubeconfig |
+//! | [`data_dir`], [`permissions`], [`ownership`], [`kubeconfig`] | The data directory: layout, lock, modes, owner, and the administrator's kubeconfig |
 //! | [`machine`], [`ports`] | The machine's name, address and ports |
 //! | [`node`], [`object_watch`] | Waiting for its Node |
 //! | [`systemd`], [`telemetry`] | Reports to the service manager and the collector |
@@ -17,6 +17,7 @@ pub mod kubeconfig;
 pub mod machine;
 pub mod node;
 pub mod object_watch;
+pub mod ownership;
 pub mod permissions;
 pub mod ports;
 pub mod systemd;

@@ -27,7 +27,7 @@ pub fn keep_alive() {
         tokio::spawn(async move {
             loop {
                 notify(NotifyState::Watchdog);
-                tokio::time::sleep(timeout / 2).await;
+                tokio::time::sleep(timeout / 4).await;
             }
         });
     }

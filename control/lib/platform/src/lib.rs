@@ -10,21 +10,25 @@
 //! | [`confinement`] | Landlock and seccomp, for a process that only computes |
 //! | [`descriptors`] | The limit on open files, and the control plane's reserve |
 //! | [`files`] | Paths of open files, preallocation, default permissions, the memory file system |
+//! | [`hardening`] | Restrictions that the service manager has put on this process |
 //! | [`isolation`] | Landlock and seccomp, for a process that needs files and the network |
 //! | [`machine`] | Identity and CPU usage of the machine |
 //! | [`process`] | Settings and usage of this process and its threads |
 //! | [`resources`] | Memory and CPU capacity, within cgroup limits |
+//! | [`time_slice`] | How soon a waking thread gets a CPU |
 
 pub mod activity;
 pub mod clock;
 pub mod confinement;
 pub mod descriptors;
 pub mod files;
+pub mod hardening;
 pub mod isolation;
 pub mod machine;
 pub mod process;
 mod procfs;
 pub mod resources;
+pub mod time_slice;
 
 /// Selects an implementation where both compile on every system.
 const LINUX: bool = cfg!(target_os = "linux");

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::clock;
 use crate::procfs::{read, ticks};
-use crate::{LINUX, clock};
 
 /// The kernel's release, as `uname -r` prints it.
 pub fn kernel_version() -> String {
@@ -26,12 +26,11 @@ pub fn max_map_count() -> Option<u64> {
     read("/proc/sys/vm/max_map_count").trim().parse().ok()
 }
 
-/// Busy time of all CPUs since boot. On macOS, only the CPU time of this process.
+/// Busy time of all CPUs since boot. Without `/proc/stat`, as on macOS, only the CPU time of this process.
 pub fn cpu_time() -> Duration {
-    if LINUX {
-        busy_time(&read("/proc/stat"))
-    } else {
-        clock::process_cpu_time()
+    match read("/proc/stat").as_str() {
+        "" => clock::process_cpu_time(),
+        stat => busy_time(stat),
     }
 }
 

@@ -3,7 +3,8 @@
 use std::ffi::CStr;
 use std::io;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::sync::LazyLock;
+use std::time::{Duration, UNIX_EPOCH};
 
 use crate::procfs::{field, read, ticks};
 use crate::{LINUX, clock};
@@ -113,6 +114,18 @@ pub fn hide_argument(flag: &str, secret: &str) -> io::Result<()> {
     Ok(())
 }
 
+/// Whether a thread of the process is running, or waits for a CPU, a disk or a debugger. True if that is unknown, as on macOS.
+pub fn is_busy(pid: i32) -> bool {
+    let Ok(threads) = std::fs::read_dir(format!("/proc/{pid}/task")) else {
+        return true;
+    };
+    threads.flatten().any(|thread| {
+        let stat = read(thread.path().join("stat"));
+        let state = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
+        state.starts_with(['R', 'D', 't'])
+    })
+}
+
 /// Resource usage of this process. macOS reports only the CPU time; the other fields are zero.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
@@ -135,7 +148,16 @@ impl Usage {
         }
         let [stat, status, machine] =
             ["/proc/self/stat", "/proc/self/status", "/proc/stat"].map(read);
-        Self::parse(&stat, &status, &machine)
+        let mut usage = Self::parse(&stat, &status, &machine);
+        if machine.is_empty() {
+            // Constant, because a change of the start time is read as a restart.
+            static BOOT: LazyLock<Duration> = LazyLock::new(|| {
+                let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+                now.saturating_sub(clock::since_boot())
+            });
+            usage.started += *BOOT;
+        }
+        usage
     }
 
     /// Parses proc_pid_stat(5), proc_pid_status(5) and proc_stat(5).

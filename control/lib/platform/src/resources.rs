@@ -39,18 +39,18 @@ impl Memory {
 
     fn within(meminfo: &str, cgroups: &[PathBuf]) -> Self {
         let bytes = |name| field(meminfo, name).map(|kib| kib.saturating_mul(1024));
-        let machine = bytes("MemTotal:").map(|capacity| Self {
+        let capacity = bytes("MemTotal:").or_else(physical_memory);
+        let capacity = capacity.unwrap_or(MEMORY_DEFAULT);
+        // Without the file, only this cgroup's usage is known: sysinfo(2) counts the file cache as used.
+        let unused = || capacity.saturating_sub(cgroups.first().map_or(0, |own| used_by(own)));
+        let machine = Self {
             capacity,
-            available: bytes("MemAvailable:").unwrap_or(capacity),
-        });
+            available: bytes("MemAvailable:").unwrap_or_else(unused),
+        };
         let limits = cgroups.iter().filter_map(|dir| Self::of_cgroup(dir));
-        let least = limits.chain(machine).reduce(|a, b| Self {
+        limits.fold(machine, |a, b| Self {
             capacity: a.capacity.min(b.capacity),
             available: a.available.min(b.available),
-        });
-        least.unwrap_or(Self {
-            capacity: MEMORY_DEFAULT,
-            available: MEMORY_DEFAULT,
         })
     }
 
@@ -62,21 +62,26 @@ impl Memory {
         if capacity >= 1 << 62 {
             return None;
         }
-        let usage = number("memory.current").or_else(|| number("memory.usage_in_bytes"));
-        let stat = read(dir.join("memory.stat"));
-        // Version 1 counts descendants in the `total_` fields only.
-        let cache = ["active_file", "inactive_file"].map(|name| {
-            let total = field(&stat, &format!("total_{name}"));
-            total.or_else(|| field(&stat, name)).unwrap_or(0)
-        });
-        let used = cache
-            .into_iter()
-            .fold(usage.unwrap_or(0), u64::saturating_sub);
         Some(Self {
             capacity,
-            available: capacity.saturating_sub(used),
+            available: capacity.saturating_sub(used_by(dir)),
         })
     }
+}
+
+/// A cgroup's memory without its file cache.
+fn used_by(dir: &Path) -> u64 {
+    let number = |name: &str| read(dir.join(name)).trim().parse::<u64>().ok();
+    let usage = number("memory.current").or_else(|| number("memory.usage_in_bytes"));
+    let stat = read(dir.join("memory.stat"));
+    // Version 1 counts descendants in the `total_` fields only.
+    let cache = ["active_file", "inactive_file"].map(|name| {
+        let total = field(&stat, &format!("total_{name}"));
+        total.or_else(|| field(&stat, name)).unwrap_or(0)
+    });
+    cache
+        .into_iter()
+        .fold(usage.unwrap_or(0), u64::saturating_sub)
 }
 
 #[allow(unsafe_code)] // see SAFETY
@@ -253,7 +258,9 @@ mod tests {
             ),
         ];
         check("", &[&version_1], 512, 422);
-        check("MemTotal: x kB", &[], 2048, 2048);
+        let physical = physical_memory().unwrap() / MIB;
+        check("MemTotal: x kB", &[], physical, physical);
+        check("", &[&version_2[1..]], physical, physical - 70);
     }
 
     #[test]

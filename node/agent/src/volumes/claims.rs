@@ -18,6 +18,17 @@ use k8s_openapi::api::core::v1::{
 use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+type PathFilter = Box<dyn Fn(&Path) -> bool + Send + Sync>;
+
+/// Like the confinement itself, it applies to the whole process.
+static IS_ACCESSIBLE: OnceLock<PathFilter> = OnceLock::new();
+
+/// Declares the host paths that this process's confinement allows, which the kernel does not tell.
+pub fn set_accessible_host_paths(is_accessible: PathFilter) {
+    let _ = IS_ACCESSIBLE.set(is_accessible);
+}
 
 /// Where the data of volumes lies, by the volume's name in the pod.
 pub(crate) type Claimed = HashMap<String, PathBuf>;
@@ -148,6 +159,13 @@ pub(super) fn host_path(host: &HostPathVolumeSource) -> Result<PathBuf, String> 
     let path = PathBuf::from(&host.path);
     let type_ = host.type_.as_deref().unwrap_or_default();
     let shown = &host.path;
+    if IS_ACCESSIBLE.get().is_some_and(|allows| !allows(&path)) {
+        let create = if path.exists() { "" } else { "create it and " };
+        return Err(format!(
+            "the confinement of this server's node does not include {shown}; {create}run `euston reload` on that \
+             server. Devices and the server's own data and secrets are never included"
+        ));
+    }
     let make = |done: std::io::Result<()>| {
         done.map_err(|error| format!("hostPath type check failed: cannot create {shown}: {error}"))
     };

@@ -16,7 +16,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::hash::{Hash, Hasher};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
@@ -288,7 +288,7 @@ impl Write for Hashed {
     }
 }
 
-/// Maps compiled code.
+/// Maps compiled code. Copies it into memory if the file may not be executed, as on a `noexec` mount.
 #[allow(unsafe_code)] // see SAFETY
 fn deserialize(engine: &Engine, file: &File, component: bool) -> Result<Code, String> {
     // The open file and not its name, which could mean another file by now.
@@ -304,8 +304,31 @@ fn deserialize(engine: &Engine, file: &File, component: bool) -> Result<Code, St
             Module::deserialize_file(engine, &path).map(Code::Module)
         }
     };
+    let code = code.or_else(|error| {
+        if !is_denied(&error) {
+            return Err(error);
+        }
+        let mut bytes = vec![0; usize::try_from(file.metadata()?.len())?];
+        file.read_exact_at(&mut bytes, 0)?;
+        // SAFETY: the contents of the same open file.
+        unsafe {
+            if component {
+                Component::deserialize(engine, &bytes).map(Code::Component)
+            } else {
+                Module::deserialize(engine, &bytes).map(Code::Module)
+            }
+        }
+    });
     // The outer messages only name the file descriptor.
     code.map_err(|error| error.root_cause().to_string())
+}
+
+fn is_denied(error: &wasmtime::Error) -> bool {
+    use rustix::io::Errno;
+    matches!(
+        error.downcast_ref::<Errno>(),
+        Some(&(Errno::ACCESS | Errno::PERM))
+    )
 }
 
 /// 256 bits over all that the compiled code depends on: compiler version, settings, CPU features.

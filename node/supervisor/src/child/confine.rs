@@ -3,6 +3,8 @@
 //! Landlock has only rules that allow. To leave out a path below an allowed directory, each other entry on the way to it gets a
 //! rule instead. Entries that are created there later have none.
 
+use std::collections::HashSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use euston_platform::isolation::{self, Access, Rule, SYSTEM_DIRECTORIES};
@@ -44,12 +46,16 @@ impl Confinement {
             let cause = error.split(": BitFlags").next().unwrap_or_default();
             format!("the node's process can {what} is not available ({cause})")
         };
-        let files = isolation::restrict_files(&self.rules(own)).map_err(|error| {
+        let rules = self.rules(own);
+        let files = isolation::restrict_files(&rules).map_err(|error| {
             warning(
                 "read this server's keys and data, because Landlock of Linux 5.19",
                 error,
             )
         });
+        if files.is_ok() && self.is_open {
+            euston_agent::internal::set_accessible_host_paths(Box::new(coverage(rules)));
+        }
         let calls = isolation::restrict_system_calls()
             .map_err(|error| warning("make any system call, because seccomp", error));
         files.err().into_iter().chain(calls.err()).collect()
@@ -83,6 +89,21 @@ impl Confinement {
             allow("/".as_ref(), Access::Write, &denied, &mut rules);
         }
         rules
+    }
+}
+
+/// Tells whether any file at or below a path can be opened under `rules`, which hold for the inodes that they name now.
+fn coverage(mut rules: Vec<Rule>) -> impl Fn(&Path) -> bool {
+    let inode = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
+    rules.retain(|rule| rule.access != Access::List);
+    let allowed: HashSet<_> = rules.iter().filter_map(|rule| inode(&rule.path)).collect();
+    move |path| {
+        let path = resolve(path);
+        let named = rules.iter().map(|rule| rule.path.as_path());
+        let related = path
+            .ancestors()
+            .chain(named.filter(|one| one.starts_with(&path)));
+        related.filter_map(inode).any(|one| allowed.contains(&one))
     }
 }
 

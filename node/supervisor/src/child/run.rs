@@ -13,6 +13,7 @@ use euston_agent::{Agent, HandoverStep, Predecessor, SocketKey, SocketStore, Sup
 use euston_machine::{node, telemetry};
 use euston_sandbox::Runtime;
 use euston_tls::Renewable;
+use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -22,7 +23,7 @@ use super::confine::RESOLVER_FILES;
 use super::{Setup, identity};
 use crate::parent::protocol;
 use crate::parent::protocol::{FromNode, ToNode};
-use crate::parent::{Channel, Sender};
+use crate::parent::{ALIVE_EVERY, Channel, Sender};
 use crate::sandbox_host;
 
 /// How long the node's pods may take to stop.
@@ -152,9 +153,13 @@ pub(super) async fn run(setup: Setup, channel: Channel) -> anyhow::Result<()> {
                 held_back,
                 alive_every,
             } => {
-                if let Some(interval) = alive_every {
-                    tokio::spawn(report_alive(sender.clone(), interval));
-                }
+                // Also for a parent that does not ask: a reload may replace it with one that expects the reports.
+                let interval = alive_every.unwrap_or(ALIVE_EVERY);
+                tokio::spawn(report_alive(
+                    sender.clone(),
+                    interval,
+                    runtime.threads().clone(),
+                ));
                 break parent.supervision(predecessor, held_back);
             }
             _ => {}
@@ -195,6 +200,7 @@ pub(super) async fn run(setup: Setup, channel: Channel) -> anyhow::Result<()> {
                 other = agent.duplicate() => return Err(Duplicate { name: name.clone(), other }.into()),
                 message = parent.next() => match message? {
                     ToNode::Wake { namespace, name } => agent.wake(&namespace, &name),
+                    ToNode::PodReleased { uid } => agent.release_pod(&uid),
                     last @ (ToNode::HandOver | ToNode::Drain) => break last,
                     _ => {}
                 },
@@ -203,8 +209,11 @@ pub(super) async fn run(setup: Setup, channel: Channel) -> anyhow::Result<()> {
     };
     renewing.cancel();
     if matches!(last, ToNode::HandOver) {
+        let of_pods = sender.clone();
+        let released = move |uid: &str| of_pods.send(&FromNode::PodReleased { uid: uid.into() });
+        let report = move |step| sender.send(&message_of(step));
         agent
-            .hand_over(Box::new(move |step| sender.send(&message_of(step))))
+            .hand_over_pods(Box::new(report), Box::new(released))
             .await;
         return Ok(());
     }
@@ -223,9 +232,11 @@ fn message_of(step: HandoverStep) -> FromNode {
     }
 }
 
-async fn report_alive(sender: Sender, interval: Duration) {
+/// Each report has passed through the agent's threads and the guests'.
+async fn report_alive(sender: Sender, interval: Duration, guests: Handle) {
     loop {
         sleep(interval).await;
+        let _ = guests.spawn(async {}).await;
         sender.send(&FromNode::Alive);
     }
 }

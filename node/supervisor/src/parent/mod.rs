@@ -1,18 +1,19 @@
 //! Runs a node in a child process: keeps its listening sockets open, starts it again after a crash, and replaces it.
 //!
 //! - [`protocol`] has the messages, and [`channel`] carries them. `child` is the other side.
-//! - [`process`] is one child, and [`crashes`] decides on the next.
+//! - [`process`] is one child, [`liveness`] decides whether it hangs, and [`crashes`] decides on the next.
 //! - [`replace`] changes to a new child, and carries the supervisor across an `exec`.
 //!
 //! The supervisor has no task. Its owner polls it on the main thread, and all its futures are cancel safe.
 
 mod channel;
 mod crashes;
+mod liveness;
 mod process;
 pub mod protocol;
 mod replace;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::future::pending;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use tokio::time::{Instant, sleep_until};
 
 pub(crate) use self::channel::{Channel, Sender};
 use self::crashes::Crashes;
+pub(crate) use self::liveness::ALIVE_EVERY;
 use self::process::{Event, Exit, Process, Stage};
 use self::protocol::{Credentials, FromNode, NodePlan, Predecessor, ToNode};
 pub(crate) use self::replace::Detached;
@@ -89,8 +91,8 @@ impl Node {
 /// A process that finishes its requests.
 struct Previous {
     process: Process,
-    /// `None` until it has yielded.
-    exclusive: Option<Vec<String>>,
+    /// The pods that it has not released. `None` until it has yielded.
+    exclusive: Option<HashSet<String>>,
     is_released: bool,
 }
 
@@ -110,8 +112,8 @@ pub struct Supervisor {
     failure: Option<String>,
     is_outdated: bool,
     is_stopping: bool,
-    /// systemd's watchdog interval, which the node must meet too.
-    watchdog: Option<Duration>,
+    /// Within systemd's watchdog interval, to which 0.2.0 holds a node that it inherits.
+    alive_every: Duration,
 }
 
 impl Supervisor {
@@ -134,7 +136,8 @@ impl Supervisor {
             failure: None,
             is_outdated: false,
             is_stopping: false,
-            watchdog: sd_notify::watchdog_enabled(),
+            alive_every: sd_notify::watchdog_enabled()
+                .map_or(ALIVE_EVERY, |limit| ALIVE_EVERY.min(limit / 4)),
         }
     }
 
@@ -208,7 +211,9 @@ impl Supervisor {
             return None;
         }
         let predecessor = match (&self.previous, &self.crash) {
-            (Some(previous), _) => Some(Predecessor::Running(previous.exclusive.clone()?)),
+            (Some(previous), _) => Some(Predecessor::Running(Vec::from_iter(
+                previous.exclusive.clone()?,
+            ))),
             (None, crash) => crash
                 .as_ref()
                 .map(|(how, _)| Predecessor::Crashed(how.clone())),
@@ -220,7 +225,7 @@ impl Supervisor {
         process.send(&ToNode::Run {
             predecessor,
             held_back: self.crashes.held_back(Instant::now().into_std()),
-            alive_every: self.watchdog.map(|interval| interval / 4),
+            alive_every: Some(self.alive_every),
         });
         if self.previous.as_ref().is_some_and(|one| one.is_released) {
             process.send(&ToNode::PredecessorReleased);
@@ -248,11 +253,6 @@ impl Supervisor {
             }
             Event::Message(FromNode::Resumed) if !self.is_stopping => {
                 (process.stage, process.deadline) = (Stage::Resumed, None);
-            }
-            Event::Message(FromNode::Alive)
-                if process.stage == Stage::Resumed && !self.is_stopping =>
-            {
-                process.allow(self.watchdog.unwrap_or(Duration::MAX));
             }
             Event::Message(FromNode::Drained) => process.stage = Stage::Drained,
             Event::Message(FromNode::Ready { servers }) => {

@@ -13,6 +13,7 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::channel::Channel;
+use super::liveness::{CHECK_EVERY, Silence};
 use super::protocol::{Credentials, FromNode, NODE, NodePlan, SPEC_VARIABLE, ToNode};
 
 const EXIT_POLL: Duration = Duration::from_millis(1);
@@ -48,6 +49,8 @@ pub(super) struct Process {
     pub(super) stage: Stage,
     /// It must survive an `exec` of this process.
     pub(super) kept: bool,
+    silence: Silence,
+    next_check: Instant,
     error: Option<(String, bool)>,
     /// When it was killed, and whether for its deadline.
     killed: Option<(Instant, bool)>,
@@ -96,6 +99,8 @@ impl Process {
             credentials: None,
             stage: Stage::Spawned,
             kept: false,
+            silence: Silence::default(),
+            next_check: Instant::now() + CHECK_EVERY,
             error: None,
             killed: None,
         }
@@ -118,7 +123,12 @@ impl Process {
                 biased;
                 received = self.channel.receive() => received.map_err(|_| false),
                 () = sleep_until(deadline.unwrap_or(self.since)), if deadline.is_some() => Err(true),
+                () = sleep_until(self.next_check), if self.stage >= Stage::Starting => {
+                    self.check();
+                    continue;
+                }
             };
+            (self.silence, self.next_check) = (Silence::default(), Instant::now() + CHECK_EVERY);
             match received {
                 Ok(FromNode::Failed { message, is_fatal }) => {
                     self.error = Some((message, is_fatal))
@@ -133,6 +143,18 @@ impl Process {
             }
         }
         Event::Exited(self.end().await)
+    }
+
+    /// Kills a silent process if it hangs.
+    fn check(&mut self) {
+        let pid = self.pid.as_raw_pid();
+        let is_busy = euston_platform::process::is_busy(pid);
+        self.next_check = Instant::now() + CHECK_EVERY;
+        if self.silence.check(is_busy) {
+            self.kill(true);
+        } else if self.silence.is_notable() {
+            tracing::warn!(pid, is_busy, "the node's process does not respond");
+        }
     }
 
     /// A process that is exiting keeps its status.
@@ -157,6 +179,10 @@ impl Process {
         let (error, is_fatal) = self.error.take().unzip();
         let how = match (&error, status.filter(|_| !is_late)) {
             (Some(error), _) => format!("failed: {error}"),
+            (None, Some(status)) if status.signal() == Some(Signal::SYS.as_raw()) => format!(
+                "ended with {status}, because a filter such as systemd's SystemCallFilter= forbids a system call; \
+                 `journalctl _TRANSPORT=audit` has its number"
+            ),
             (None, Some(status)) => format!("ended with {status}"),
             (None, None) => "stopped responding".to_owned(),
         };

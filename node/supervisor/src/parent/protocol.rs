@@ -4,6 +4,7 @@
 //! any other change needs a new [`VERSION`], and so a restart.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -25,6 +26,26 @@ pub struct Plan {
     pub fixed: BTreeMap<String, String>,
     /// `None` for a server without a node.
     pub node: Option<NodePlan>,
+    /// `None` unless the program has read all files that its flags name, which 0.2.0 does not.
+    pub needs: Option<Needs>,
+}
+
+/// The part of a configuration that only the running process can check.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Needs {
+    /// They must be free, or the node's.
+    pub ports: Vec<Port>,
+    /// With the CA, it must have the key of the store.
+    pub encryption_config: Option<OsString>,
+}
+
+/// A port that a flag asks for. Port 0 stands for any on that address.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Port {
+    pub flag: String,
+    pub address: SocketAddr,
+    pub is_udp: bool,
 }
 
 /// How to start a node's process.
@@ -67,6 +88,10 @@ pub(crate) enum ToNode {
         held_back: Vec<(u64, Duration)>,
         /// The interval of [`FromNode::Alive`].
         alive_every: Option<Duration>,
+    },
+    /// From [`FromNode::PodReleased`].
+    PodReleased {
+        uid: String,
     },
     PredecessorReleased,
     PredecessorExited,
@@ -113,7 +138,11 @@ pub(crate) enum FromNode {
     Yielded {
         exclusive: Vec<String>,
     },
-    /// It may start those too.
+    /// It may start this one of them.
+    PodReleased {
+        uid: String,
+    },
+    /// It may start all of them.
     Released,
     /// For [`ToNode::Wake`].
     Demand {

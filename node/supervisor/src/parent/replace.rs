@@ -1,6 +1,7 @@
 //! Replaces the node's process with a new one, and the supervisor's program with another.
 
 use std::io;
+use std::net::{TcpListener, UdpSocket};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::crashes::Crashes;
 use super::process::{Event, Process, Stage};
-use super::protocol::{FromNode, NodePlan, ToNode};
+use super::protocol::{FromNode, NodePlan, Port, ToNode};
 use super::{Channel, Previous, Supervisor, update_sockets};
 
 /// For a new process's first message, and then for its agent to start.
@@ -40,6 +41,17 @@ pub(crate) struct Detached {
 }
 
 impl Supervisor {
+    /// Checks that a new process could listen on a port.
+    pub(crate) fn check_port(&self, port: &Port) -> anyhow::Result<()> {
+        let (flag, address, is_udp) = (&port.flag, port.address, port.is_udp);
+        let bound = match is_udp {
+            _ if self.sockets.contains_key(&SocketKey { address, is_udp }) => Ok(()),
+            true => UdpSocket::bind(address).map(drop),
+            false => TcpListener::bind(address).map(drop),
+        };
+        bound.with_context(|| format!("cannot listen on {address} for --{flag}"))
+    }
+
     /// Runs the node in a new process of `program`, and returns when the old one has exited.
     ///
     /// # Errors
@@ -89,7 +101,7 @@ impl Supervisor {
     }
 
     /// Replaces the node's process with one of this program.
-    pub(super) async fn renew(&mut self) {
+    pub(crate) async fn renew(&mut self) {
         let Some(plan) = self.plan.clone() else {
             return;
         };
@@ -116,8 +128,17 @@ impl Supervisor {
         let tell = |message| successor.into_iter().for_each(|one| one.send(&message));
         match event {
             Event::Message(FromNode::Yielded { exclusive }) if previous.exclusive.is_none() => {
-                previous.exclusive = Some(exclusive);
+                previous.exclusive = Some(exclusive.into_iter().collect());
                 previous.process.allow(FINISH_MAX);
+            }
+            Event::Message(FromNode::PodReleased { uid }) => {
+                if previous
+                    .exclusive
+                    .as_mut()
+                    .is_some_and(|all| all.remove(&uid))
+                {
+                    tell(ToNode::PodReleased { uid });
+                }
             }
             Event::Message(FromNode::Released) => {
                 previous.is_released = true;

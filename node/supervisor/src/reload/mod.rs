@@ -1,14 +1,16 @@
 //! Reloading a server or agent: the binary and the configuration file as they are now replace the running ones.
 //!
-//! 1. The new binary checks the flags and the file, and prints its [`Plan`].
+//! 1. The new binary checks the flags and all files, and prints its [`Plan`]. This process checks the plan's [`Needs`], and a
+//!    server gives the new control plane a [`trial`].
 //! 2. Its node takes over from the old one ([`Supervisor::replace`]).
 //! 3. A server stops its control plane, and the process executes the new binary, which [inherits](inheritance) the node and the
-//!    API's listener. If that cannot start, it executes the old one again.
+//!    API's listener. If that cannot start, it executes the old one again, which takes the node back.
 //!
 //! `euston reload` reads the result from [`status`].
 
 mod inheritance;
 pub mod status;
+mod trial;
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
@@ -27,10 +29,10 @@ pub use self::inheritance::Inheritance;
 use self::inheritance::{Fallback, Program, State};
 use self::status::Status;
 use crate::parent::Supervisor;
-use crate::parent::protocol::{PLAN, Plan, VERSION};
+use crate::parent::protocol::{Needs, PLAN, Plan, VERSION};
 
 /// For the new binary's plan.
-const PLAN_MAX: Duration = Duration::from_secs(15);
+const PLAN_MAX: Duration = Duration::from_secs(60);
 
 /// What `main` knows about a server or agent.
 pub struct Invocation<'a> {
@@ -59,6 +61,8 @@ pub struct Service<'a> {
     status: Status,
     /// Set once the status file is written there.
     data_dir: Option<PathBuf>,
+    /// Why the new program could not start, until its node is replaced.
+    to_undo: Option<String>,
 }
 
 impl<'a> Service<'a> {
@@ -86,6 +90,7 @@ impl<'a> Service<'a> {
                 ..Status::default()
             },
             data_dir: None,
+            to_undo: None,
             invocation,
         })
     }
@@ -126,7 +131,10 @@ impl<'a> Service<'a> {
         let Some(Inheritance { state, .. }) = self.invocation.inheritance.take() else {
             return self.status.write(place.path());
         };
-        self.report(state.failure);
+        self.to_undo = state.failure;
+        if self.to_undo.is_none() {
+            self.report(None);
+        }
         systemd::ready();
         if state.is_pending {
             let _ = rustix::process::kill_process(
@@ -159,11 +167,18 @@ impl<'a> Service<'a> {
         self.data_dir.iter().for_each(|dir| self.status.write(dir));
     }
 
-    /// Keeps the node running, and replaces it on SIGHUP. Cancel safe.
+    /// Keeps the node running, and replaces it on SIGHUP if `check_needs` accepts the new configuration. Cancel safe.
     ///
     /// # Errors
     /// When the node must not run.
-    pub async fn run(&mut self) -> anyhow::Result<Ending> {
+    pub async fn run(
+        &mut self,
+        check_needs: impl AsyncFn(&Needs) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Ending> {
+        if let Some(failure) = self.to_undo.take() {
+            Box::pin(self.supervisor.renew()).await;
+            self.report(Some(failure));
+        }
         loop {
             tokio::select! {
                 failure = self.supervisor.failure() => return Err(failure),
@@ -174,20 +189,41 @@ impl<'a> Service<'a> {
                 return Ok(Ending::Stop);
             }
             self.set_reloading(true);
-            match Box::pin(self.replace_node()).await {
+            match Box::pin(self.replace_node(&check_needs)).await {
                 Ok(()) => return Ok(Ending::Reload),
                 Err(error) => self.report(Some(describe::sentence(&error))),
             }
         }
     }
 
-    async fn replace_node(&mut self) -> anyhow::Result<()> {
+    async fn replace_node(
+        &mut self,
+        check_needs: &impl AsyncFn(&Needs) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
         let path = Path::new(&self.program.path);
-        let plan = tokio::select! {
-            plan = plan_of(&self.program) => plan.with_context(|| format!("cannot use {}", path.display()))?,
+        let unusable = || format!("cannot reload {}", path.display());
+        let checked = async {
+            let mut plan = plan_of(path, &self.program).await.with_context(unusable)?;
+            check(&self.invocation.plan, &plan)?;
+            if plan.needs.is_none() {
+                let own = euston_platform::process::executable();
+                plan.needs = plan_of(&own, &self.program).await?.needs;
+            }
+            let needs = plan.needs.take().unwrap_or_default();
+            check_needs(&needs).await?;
+            let is_server = self.invocation.fallback.is_some();
+            if let Some(dir) = self.data_dir.as_ref().filter(|_| is_server) {
+                trial::run(path, dir).await.with_context(unusable)?;
+            }
+            anyhow::Ok((plan, needs))
+        };
+        let (plan, needs) = tokio::select! {
+            checked = checked => checked?,
             failure = self.supervisor.failure() => return Err(failure),
         };
-        check(&self.invocation.plan, &plan)?;
+        for port in &needs.ports {
+            self.supervisor.check_port(port)?;
+        }
         self.supervisor.forget_crashes();
         match &plan.node {
             Some(node) => self.supervisor.replace(path, node).await,
@@ -230,9 +266,9 @@ impl<'a> Service<'a> {
     }
 }
 
-/// Asks the binary that is now at the program's path.
-async fn plan_of(program: &Program) -> anyhow::Result<Plan> {
-    let run = tokio::process::Command::new(&program.path)
+/// Asks the binary at `path` about the program's arguments.
+async fn plan_of(path: &Path, program: &Program) -> anyhow::Result<Plan> {
+    let run = tokio::process::Command::new(path)
         .arg(PLAN)
         .args(program.arguments.iter().skip(1))
         .stdin(Stdio::null())

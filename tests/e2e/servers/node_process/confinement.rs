@@ -99,4 +99,19 @@ async fn a_servers_node_reads_no_secret_of_its_server() {
             "{file:?} is open"
         );
     }
+
+    // No rule covers a directory that is made beside the data directory after the start.
+    fs::create_dir(site.data("later")).unwrap();
+    let container = json!({"name": "main", "image": "hello:v1", "volumeMounts": [{"name": "v", "mountPath": "/v"}]});
+    let spec = json!({"containers": [container], "volumes": [{"name": "v", "hostPath": {"path": site.data("later")}}]});
+    host.apply(
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "later"}, "spec": spec}),
+    )
+    .await;
+    let (kubectl, state) = (site.kubectl("s1"), "get pod later -o jsonpath={..state}");
+    kubectl
+        .until(state, |text| text.contains("run `euston reload`"))
+        .await;
+    host.reload("s1").await.unwrap();
+    kubectl.until(state, |text| text.contains("running")).await;
 }

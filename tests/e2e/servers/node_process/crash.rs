@@ -140,3 +140,31 @@ async fn a_workload_that_runs_in_repeated_crashes_is_held_back_on_its_node() {
     host.url(1, 30_001).await;
     assert_eq!(kubectl.run(pod, "").unwrap(), before);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_hangs_is_replaced_but_not_that_of_a_paused_machine() {
+    let host = Installation::new();
+    let (server, agent) = (host.server(&json!({})), host.agent());
+    let (hung, paused) = (
+        node_process(&server, None).await,
+        node_process(&agent, None).await,
+    );
+    let parent = Pid::from_child(&agent.child);
+    for pid in [parent, paused, hung] {
+        kill_process(pid, Signal::STOP).unwrap();
+    }
+    node_process(&server, Some(hung)).await;
+    let kubectl = host.site.kubectl("s1");
+    // The parent continues first, and finds its node silent for as long as the other one was.
+    kill_process(parent, Signal::CONT).unwrap();
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    kill_process(paused, Signal::CONT).unwrap();
+    let events = "get events --field-selector reason=NodeProcessRestarted";
+    kubectl
+        .until(events, |text| text.contains("stopped responding"))
+        .await;
+    kubectl
+        .until("get nodes", |text| text.matches(" Ready ").count() == 2)
+        .await;
+    assert_eq!(agent.node_processes(), [paused]);
+}

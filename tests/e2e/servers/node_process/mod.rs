@@ -2,10 +2,11 @@
 
 mod confinement;
 mod crash;
+mod hardened;
 mod reload;
 
 use std::fs;
-use std::os::unix::fs::chown;
+use std::os::unix::fs::{MetadataExt, chown};
 
 use rustix::process::{Pid, Signal, kill_process};
 

@@ -1,6 +1,8 @@
 //! Reloads servers and agents under load.
 
 use k8s_openapi::jiff::Timestamp;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::*;
 use crate::harness::traffic::Traffic;
@@ -16,7 +18,7 @@ impl Installation {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_fenced_pods_and_databases_stop_before_they_start_again() {
     let host = Installation::new();
-    let _server = host.server(&json!({}));
+    let server = host.server(&json!({}));
     let (site, kubectl) = (&host.site, host.site.kubectl("s1"));
     host.run(
         ("pantry", "pantry"),
@@ -36,13 +38,13 @@ async fn commands_fenced_pods_and_databases_stop_before_they_start_again() {
     kubectl
         .until("logs once-0 --tail 1", |log| !log.is_empty())
         .await;
-    let ping = async || -> std::io::Result<[u8; 7]> {
-        use tokio::io::{AsyncReadExt, AsyncWriteExt};
-        let mut stream = tokio::net::TcpStream::connect((site.address(1), 30_001)).await?;
+    let connect = || TcpStream::connect((site.address(1), 30_001));
+    let ping_on = async |stream: &mut TcpStream| -> std::io::Result<[u8; 7]> {
         stream.write_all(b"*1\r\n$4\r\nPING\r\n").await?;
         let mut response = [0; 7];
         stream.read_exact(&mut response).await.map(|_| response)
     };
+    let ping = async || ping_on(&mut connect().await?).await;
     until("the command listens", || async {
         ping().await.map_err(|e| e.to_string())
     })
@@ -67,7 +69,20 @@ async fn commands_fenced_pods_and_databases_stop_before_they_start_again() {
     };
     let reload = async {
         traffic.went_on("the start").await;
-        host.reload("s1").await.unwrap();
+        let (mut open, client) = (connect().await.unwrap(), server.client().await);
+        ping_on(&mut open).await.unwrap();
+        // The other pods do not wait for the command, which this client keeps from stopping.
+        let talk = async move {
+            let mut restarted = 0;
+            while restarted < 3 {
+                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+                let pods =
+                    crate::harness::events::get(&client, "/api/v1/namespaces/default/pods").await;
+                restarted = pods.to_string().matches(r#""restartCount":1"#).count();
+                ping_on(&mut open).await.expect("the old command runs");
+            }
+        };
+        tokio::join!(host.reload("s1"), talk).0.unwrap();
         is_done.set(true);
     };
     let both = tokio::time::timeout(2 * PATIENCE, async { tokio::join!(clients, reload) });
@@ -94,7 +109,16 @@ async fn commands_fenced_pods_and_databases_stop_before_they_start_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reload_that_fails_says_why_and_the_old_binary_keeps_serving() {
     let host = Installation::new();
-    let server = host.server(&json!({}));
+    let write_key = |letter: &str| {
+        let keys = json!([{"name": "k", "secret": letter.repeat(32)}]);
+        let resources =
+            json!([{"resources": ["secrets"], "providers": [{"aesgcm": {"keys": keys}}]}]);
+        let file = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources});
+        host.configure("keys", &file);
+    };
+    write_key("A");
+    let mut command = host.command("server", "s1", 1, &json!({"ingress-http": 9080}));
+    let server = Machine::spawn(command.arg("--encryption-provider-config=keys.yaml"));
     host.run(("web", "hello"), 30_001, json!({}), json!({}))
         .await;
     let traffic = Traffic::begin(&[host.url(1, 30_001).await]);
@@ -111,23 +135,52 @@ async fn a_reload_that_fails_says_why_and_the_old_binary_keeps_serving() {
     };
 
     // These end before the old node has changed anything.
-    let without_node = format!(
-        "[ \"$1\" = node-for-parent ] && exit 3; exec {} \"$@\"",
-        good.display()
-    );
+    let in_mode = |mode: &str, action: &str| {
+        format!(
+            "[ \"$1\" = {mode} ] && {action}; exec {} \"$@\"",
+            good.display()
+        )
+    };
     for (script, why) in [
         (
             "echo 'a library is missing' >&2; exit 127",
             "a library is missing",
         ),
         ("echo hello", "it is not Euston"),
-        (&without_node, "exit status: 3"),
+        (&in_mode("node-for-parent", "exit 3"), "exit status: 3"),
+        (
+            &in_mode("server", "ulimit -c 0 && kill -ABRT $$"),
+            "SIGABRT",
+        ),
     ] {
         host.install_script(script);
         fails(why).await;
     }
     host.install(&binary());
+    let taken = std::net::TcpListener::bind((host.site.address(1), 0)).unwrap();
+    let port = taken.local_addr().unwrap().port();
     for (settings, why) in [
+        (
+            json!({"ingress-http": 9090, "scheduler-config": "missing.yaml"}),
+            "missing.yaml",
+        ),
+        (
+            json!({"audit-log-path": "s1.yaml/audit.log"}),
+            "cannot open the audit log",
+        ),
+        (
+            json!({"acme-directory": "https://localhost", "acme-ca-file": "ca.pem"}),
+            "ca.pem",
+        ),
+        (json!({"cloud-provider": "exec"}), "requires --cloud-config"),
+        (json!({"election-timeout": 100}), "at least 4 times"),
+        (json!({"backup-to": "s1.yaml"}), "is a file"),
+        (json!({"tls-san": "é"}), "--tls-san"),
+        (json!({"dns-port": port}), "for --dns-port"),
+        (
+            json!({"ingress-http": 9080, "ingress-https": 9080}),
+            "are both 9080",
+        ),
         (json!({"colour": "red"}), "unknown key \"colour\""),
         (
             json!({"api-port": 7443}),
@@ -137,23 +190,32 @@ async fn a_reload_that_fails_says_why_and_the_old_binary_keeps_serving() {
         host.configure("s1", &settings);
         fails(why).await;
     }
+    // The previous binary could not start with this file either.
+    host.configure("s1", &json!({}));
+    write_key("B");
+    fails("the provider key").await;
+    write_key("A");
     assert_eq!(server.node_processes(), [first]);
 
-    // The new node fails after the old one has stopped accepting.
-    let taken = std::net::TcpListener::bind((host.site.address(1), 0)).unwrap();
-    host.configure(
-        "s1",
-        &json!({"dns-port": taken.local_addr().unwrap().port()}),
-    );
+    // The new node fails after the old one has stopped accepting: its port is one that the node has for another purpose.
+    host.configure("s1", &json!({"dns-port": 10_250}));
     fails("cannot serve DNS").await;
     assert_eq!(programs(&server).await, old);
 
     // The new control plane fails after the old one has stopped.
-    host.configure("s1", &json!({"scheduler-config": "missing.yaml"}));
+    host.configure("s1", &json!({"ingress-http": 9090}));
+    host.install_script(&in_mode(
+        "server",
+        r#"set -- "$@" --scheduler-config=missing.yaml"#,
+    ));
     fails("missing.yaml").await;
-    assert_eq!(programs(&server).await[0], old[0]);
+    assert_eq!(programs(&server).await, old);
     host.readiness("web").await;
+    let gateway = format!("http://{}:9080/", host.site.address(1));
+    let response = web::get_once(&gateway).await.unwrap_err();
+    assert!(response.contains("404"), "{response}");
 
+    host.install(&binary());
     host.configure("s1", &json!({}));
     host.reload("s1").await.unwrap();
     assert_ne!(programs(&server).await[0], old[0]);
