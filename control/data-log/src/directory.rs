@@ -146,7 +146,7 @@ impl Directory {
     }
 
     fn sync_parent(&self) -> io::Result<()> {
-        File::open(self.0.join(".."))?.sync_all()
+        File::open(self.0.with_file_name("."))?.sync_all()
     }
 }
 

@@ -336,3 +336,15 @@ async fn a_single_server_rewrites_a_damaged_log_and_never_gives_up_its_copy() {
     flip_newest(&site.dir(0), "snapshots");
     assert!(server.export(&owner.name).await == owner.content);
 }
+
+#[test]
+fn a_copy_that_is_set_aside_does_not_replace_an_earlier_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let moved = ["first", "second"].map(|content| {
+        fs::create_dir_all(dir.path().join("data-log").join(content)).unwrap();
+        euston_data_log::set_aside(dir.path())
+            .unwrap()
+            .join(content)
+    });
+    assert!(moved.iter().all(|path| path.exists()), "{moved:?}");
+}
