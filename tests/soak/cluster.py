@@ -64,6 +64,15 @@ class Machine:
         self.process.wait(120)
         self.process = None
 
+    def mount_disk(self) -> None:
+        """Puts the data directory on a file system of its own, in a sparse file that outlasts a failed run."""
+        image = str(self.directory.with_suffix(".ext4"))
+        self.directory.mkdir()
+        run("truncate", "--size", "8G", image)
+        run("mkfs.ext4", "-q", "-m", "0", image)
+        run("mount", "-o", "loop,noinit_itable", image, str(self.directory))
+        (self.directory / "lost+found").rmdir()
+
     def slow_fsync(self, seconds: float) -> None:
         self.directory.with_suffix(".fsync").write_text(str(round(seconds * 1000)))
 
@@ -82,6 +91,13 @@ def wait_for(what: str, problem: Callable[[], str | None], timeout: float = 180)
         time.sleep(0.5)
 
 
+def remove_files(directory: Path) -> None:
+    """Deletes the logs and data of a run."""
+    for image in directory.glob("*.ext4"):
+        run("umount", "--lazy", str(image.with_suffix("")))
+    shutil.rmtree(directory, ignore_errors=True)
+
+
 def is_ready(item: Any) -> bool:
     conditions = item.get("status", {}).get("conditions", [])
     ready = any(c["type"] == "Ready" and c["status"] == "True" for c in conditions)
@@ -94,6 +110,8 @@ class Cluster:
         names = ["s1", "s2", "s3", "w1", "w2"]
         self.machines = [Machine(name, host, directory / name) for host, name in enumerate(names, 2)]
         self.servers = self.machines[:3]
+        self.with_own_disk = self.servers[1]
+        self.with_own_disk.mount_disk()
         self.network = Network([*(machine.host for machine in self.machines), *SPARE_HOSTS])
         self._server_flags = self._cloud_flags() if cloud else []
         run("cc", "-shared", "-fPIC", "-Wall", "-Werror", "-o", f"{directory}/slow_fsync.so", f"{HERE}/slow_fsync.c")

@@ -56,12 +56,12 @@ class Load:
         for thread in self._threads:
             thread.join(60)
 
-    def check_writes(self) -> None:
+    def check_writes(self, servers: list[Machine] | None = None) -> None:
         """Fails unless every server has every write that was acknowledged."""
         expected = self.snapshot()
         if not expected:
             raise Failure("no write was acknowledged")
-        for server in self._cluster.servers:
+        for server in servers or self._cluster.servers:
 
             def check(server: Machine = server) -> None:
                 stored = {item["metadata"]["name"] for item in self._cluster.items(CONFIG_MAPS, server)}

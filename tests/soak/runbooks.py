@@ -29,8 +29,12 @@ class Runbooks:
 
     def replace_server(self) -> list[Machine]:
         old, other = self.dice.sample(self.cluster.servers, 2)
-        kill([old])
+        old.down = True
+        if self.dice.random() < 0.5:
+            kill([old])
         self.cluster.euston("member", "remove", old.name, server=other)
+        if old.process is not None:
+            old.process.wait(120)
         self._join(old, other)
         return [old]
 

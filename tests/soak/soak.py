@@ -1,14 +1,13 @@
 #!/usr/bin/env python3
-"""Runs three servers and two agents under load and random faults. Needs root, iproute2, pkill and a C compiler.
+"""Runs three servers and two agents under load and random faults. Needs root, iproute2, pkill, mkfs.ext4 and a C compiler.
 
 Fails if an acknowledged write, an accepted event or an application's data is lost, a database returns stale or inconsistent rows, a
 StatefulSet pod runs twice, a bare pod is destroyed, a process exits, or the cluster does not recover from a fault or a recovery
-procedure. Reports failed requests and needless pod replacements.
+procedure, or `euston status` contradicts what applications experience. Reports failed requests and needless pod replacements.
 """
 
 import argparse
 import random
-import shutil
 import signal
 import subprocess
 import sys
@@ -20,13 +19,15 @@ from pathlib import Path
 
 from applications import deploy
 from bank import Bank
-from cluster import Cluster, Failure, Machine
+from cluster import Cluster, Failure, Machine, remove_files
 from event_load import Events
 from fencing import Fencing
 from greedy import Greedy
+from health import PROBES, Health
 from load import Load, remove_from_rotation
 from network import DROP, isolate
 from runbooks import Runbooks
+from storage import StorageFaults
 
 COLUMNS = ["rounds", "writes", "failed writes", "requests", "failed requests", "replaced", "needlessly"]
 
@@ -136,22 +137,26 @@ class Faults:
                 self.cluster.start(machine, self.binary)
 
 
-def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[str]) -> None:
+def soak(binary: Path, directory: Path, minutes: float | None, seed: int, only: list[str], has_greedy: bool) -> None:
+    """Without `minutes`, each fault occurs once."""
     cluster = Cluster(binary, directory, cloud=True)
     applications = deploy(cluster)
     bank, events = Bank(cluster), Events(cluster)
-    greedy = Greedy(cluster)
+    greedy = Greedy(cluster) if has_greedy else None
     dice = random.Random(seed)
     faults, fencing, load = Faults(cluster, binary, dice), Fencing(directory), Load(cluster)
     rounds = faults.all() | Runbooks(cluster, load, applications[0], bank, events, dice).all()
-    rounds["greedy"] = greedy.round
+    health = Health(cluster, binary, list(PROBES))
+    rounds |= StorageFaults(cluster, health, load, bank, dice).all()
+    if greedy is not None:
+        rounds["greedy"] = greedy.round
     kinds = only or list(rounds)
     totals: dict[str, Counter[str]] = defaultdict(Counter)
     pods = cluster.pods()
     instances = fencing.check()
-    deadline = time.monotonic() + minutes * 60
-    upcoming: list[str] = []
-    while time.monotonic() < deadline:
+    deadline = time.monotonic() + (minutes or 0) * 60
+    upcoming = dice.sample(kinds, len(kinds))
+    while time.monotonic() < deadline or (minutes is None and upcoming):
         upcoming = upcoming or dice.sample(kinds, len(kinds))
         kind = upcoming.pop()
         print(time.strftime("%H:%M:%S", time.gmtime()), kind, end=" ")
@@ -162,6 +167,7 @@ def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[st
             application.check()
         bank.check()
         events.check()
+        health.check()
         before, pods = pods, cluster.pods()
         replaced = [pod for uid, pod in before.items() if uid not in pods]
         counts = load.take_counts()
@@ -186,7 +192,9 @@ def soak(binary: Path, directory: Path, minutes: float, seed: int, only: list[st
     print(f"No row was lost: {({application.name: application.rows for application in applications})}")
     print(f"The bank is consistent, and has all {bank.transfers()} acknowledged transfers; its responses: {dict(bank.responses)}")
     print(f"All {delivered} accepted events were delivered; duplicates: {events.duplicates()}; responses: {dict(events.responses)}")
-    print(greedy.summary())
+    print(health.summary())
+    if greedy is not None:
+        print(greedy.summary())
     print(f"None of {instances} StatefulSet pods ran beside its replacement.")
 
 
@@ -194,6 +202,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path, help="the euston binary")
     parser.add_argument("--minutes", type=float, default=30)
+    parser.add_argument("--once", dest="minutes", action="store_const", const=None, help="inject each fault once")
+    parser.add_argument("--no-greedy", action="store_true", help="omit the namespace that overloads the nodes")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 32), help="chooses the faults")
     parser.add_argument("--only", action="append", default=[], metavar="FAULT", help="a row of the report")
     parser.add_argument("--keep", action="store_true", help="keep the logs and data of a run that passes")
@@ -202,11 +212,11 @@ def main() -> None:
     directory = Path(tempfile.mkdtemp(prefix="euston-soak-"))
     print(f"seed {arguments.seed}, logs in {directory}")
     try:
-        soak(arguments.binary.resolve(), directory, arguments.minutes, arguments.seed, arguments.only)
+        soak(arguments.binary.resolve(), directory, arguments.minutes, arguments.seed, arguments.only, not arguments.no_greedy)
     except Failure as failure:
         sys.exit(f"FAILED: {failure}")
     if not arguments.keep:
-        shutil.rmtree(directory, ignore_errors=True)
+        remove_files(directory)
 
 
 if __name__ == "__main__":

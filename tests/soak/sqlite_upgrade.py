@@ -27,7 +27,7 @@ class SqliteUpgrade:
         self._project.mkdir()
         (self._project / "spin.toml").write_text(MANIFEST)
         shutil.copy(GUESTS / "spin-probe.wasip1.wasm", self._project / "probe.wasm")
-        self._had_replication = "0.1.0" not in subprocess.check_output([cluster.binary, "--version"], text=True, timeout=30)
+        self.had_replication = "0.1.0" not in subprocess.check_output([cluster.binary, "--version"], text=True, timeout=30)
         cluster.euston("image", "push", f"{self._project}/probe.wasm", "probe:v1")
         create(cluster, "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}})
         self._ledger = Application(cluster, "ledger", 30081, {})
@@ -42,7 +42,7 @@ class SqliteUpgrade:
                 return None if self._insert(machine) else "no row was inserted"
 
             wait_for(f"insert through {machine.name}", insert)
-        if is_finished or self._had_replication:
+        if is_finished or self.had_replication:
             return
         refusal = self._run_new("db", "execute", "--create", "early", "SELECT 1")
         warning = self._run_new(*self._deploy())

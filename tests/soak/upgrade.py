@@ -2,22 +2,26 @@
 """Upgrades three servers and two agents one at a time under load, as docs/operations/upgrades.md describes.
 
 Fails if a request or a write fails, an acknowledged write is lost, a bare pod is destroyed, or replicated data is on too
-early or off afterwards. Needs root, iproute2 and a C compiler.
+early or off afterwards. It checks `euston status` as the soak run does. Needs root, iproute2, mkfs.ext4 and a C compiler.
 """
 
 import argparse
-import shutil
+import random
 import signal
 import sys
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 
-from cluster import PODS, Cluster, Failure
+from bank import Bank
+from cluster import PODS, Cluster, Failure, remove_files, wait_for
 from fencing import Fencing
+from health import Health
 from load import Load, remove_from_rotation
 from network import isolate
 from sqlite_upgrade import SqliteUpgrade
+from storage import StorageFaults
 
 
 def tolerate_restart(cluster: Cluster, pod: str) -> None:
@@ -35,16 +39,26 @@ def upgrade(old: Path, new: Path, directory: Path) -> None:
     cluster = Cluster(old, directory)
     sqlite = SqliteUpgrade(cluster, new)
     fencing, load = Fencing(directory), Load(cluster)
+    bank = Bank(cluster) if sqlite.had_replication else None
+    health = Health(cluster, new, ["web", "ledger", "bank"] if bank else ["web", "ledger"])
+    storage = StorageFaults(cluster, health, load, bank, random.Random(0)) if bank else None
     for machine in cluster.machines:
         tolerate_restart(cluster, f"bare-{machine.name}")
     for machine in cluster.machines:
-        time.sleep(3)
+        # The status needs one upgraded server.
+        if machine is not cluster.machines[0]:
+            wait_for(f"permission to stop {machine.name}", partial(health.objection, machine))
         remove_from_rotation(machine)
-        machine.stop(signal.SIGTERM)
+        health.stop(machine, signal.SIGTERM)
+        if storage is not None and machine.is_server:
+            storage.check_running_servers()
         cluster.start(machine, new)
         cluster.converge()
         fencing.check()
         sqlite.check(is_finished=machine is cluster.machines[-1])
+        if bank is not None:
+            bank.check()
+        health.check()
         print(machine.name, dict(load.take_counts()))
     time.sleep(3)
     load.stop()
@@ -52,6 +66,7 @@ def upgrade(old: Path, new: Path, directory: Path) -> None:
     sqlite.check_replication()
     if load.errors:
         raise Failure(f"errors: {dict(load.errors)}")
+    print(health.summary())
     print(f"No request failed. All {len(load.acknowledged)} acknowledged writes are on every server.")
 
 
@@ -67,7 +82,7 @@ def main() -> None:
         upgrade(arguments.old.resolve(), arguments.new.resolve(), directory)
     except Failure as failure:
         sys.exit(f"FAILED: {failure}")
-    shutil.rmtree(directory, ignore_errors=True)
+    remove_files(directory)
 
 
 if __name__ == "__main__":
