@@ -72,14 +72,8 @@ pub(crate) enum AlarmCommand {
 pub(crate) async fn run(command: MemberCommand, global: &Global) -> anyhow::Result<()> {
     let (client, url) = cluster::connect(global).await?;
     cluster::ca_of_servers(&client, &url).await?;
-    let mut servers = Vec::new();
     let members = match command {
-        MemberCommand::List => {
-            let members;
-            (members, servers) =
-                tokio::join!(list_members(&client), Box::pin(status::servers(&client)));
-            members?
-        }
+        MemberCommand::List => list_members(&client).await?,
         MemberCommand::Promote { member } => promote_member(&client, &member).await?,
         MemberCommand::Remove {
             member,
@@ -105,6 +99,7 @@ pub(crate) async fn run(command: MemberCommand, global: &Global) -> anyhow::Resu
             };
         }
     };
+    let servers = Box::pin(status::servers(&client)).await;
     match global.output {
         Format::Json => output::json(&with_health(&members, &servers)),
         Format::Text => output::text(&table(&members, &servers)),
