@@ -24,6 +24,7 @@ use crate::reload::ReloadArgs;
 use crate::secret::SecretArgs;
 use crate::server::ServerArgs;
 use crate::snapshot::SnapshotCommand;
+use crate::status::StatusArgs;
 use crate::store::StoreArgs;
 use crate::token::TokenCommand;
 use crate::version::VersionArgs;
@@ -54,6 +55,8 @@ pub(crate) enum Command {
     Deploy(Box<DeployArgs>),
     /// List, inspect, scale, roll back and delete applications, and read their logs
     App(AppArgs),
+    /// Check the health of the cluster and its applications; exits with 1 if something is broken
+    Status(StatusArgs),
     /// Set, list and delete the keys of Secrets
     Secret(SecretArgs),
     /// Serve the dashboard on this machine and open it in a browser, until Ctrl-C
@@ -126,6 +129,26 @@ mod tests {
     #[test]
     fn the_definition_is_consistent() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn the_remedies_of_euston_status_are_valid_commands() {
+        let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../control/health/src/rules");
+        let files = std::fs::read_dir(rules).unwrap();
+        let source: String = files
+            .map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap())
+            .collect();
+        let commands = Vec::from_iter(source.split('`').filter(|text| text.starts_with("euston ")));
+        assert!(commands.len() > 20, "{commands:?}");
+        for command in commands {
+            let words = command.split(' ').map(|word| match word {
+                "{arguments}" => "-n a deployment/a",
+                "REPLICAS" => "2",
+                _ if word.starts_with('{') => "a",
+                _ => word,
+            });
+            parse(&Vec::from_iter(words).join(" ")).expect(command);
+        }
     }
 
     #[test]

@@ -126,7 +126,7 @@ pub(crate) async fn open(global: &Global, context: Option<&str>) -> anyhow::Resu
     let (sessions, variable) = (around.sessions.clone(), around.variable.clone());
     let context = global.context.as_deref().or(context);
     let source = choose(around)?;
-    let mut connection = load(&source, context).await?;
+    let mut connection = load(&source, context, None).await?;
     let (file, origin) = match source {
         Source::File(file) => (file, "~/.kube/config"),
         Source::Environment => (variable.unwrap_or_default().into(), "KUBECONFIG"),
@@ -162,7 +162,7 @@ pub(crate) async fn reopen(global: &Global, old: &Connection) -> anyhow::Result<
         let dev = dev.with_context(|| format!("no `euston dev` runs at {server}"))?;
         Connection {
             is_dev: true,
-            ..load(&Source::File(dev.kubeconfig), None).await?
+            ..load(&Source::File(dev.kubeconfig), None, None).await?
         }
     } else {
         open(global, Some(&old.context)).await?
@@ -175,7 +175,20 @@ pub(crate) async fn reopen(global: &Global, old: &Connection) -> anyhow::Result<
     Ok(new)
 }
 
-async fn load(source: &Source, context: Option<&str>) -> anyhow::Result<Connection> {
+/// A client of another server of the selected cluster, with the same CA and credentials.
+pub(crate) async fn other_server(global: &Global, url: &str) -> anyhow::Result<Client> {
+    ensure!(url.starts_with("https://"), "{url} does not use TLS");
+    let source = choose(ClusterSources::look(global.kubeconfig.as_deref()))?;
+    Ok(load(&source, global.context.as_deref(), Some(url))
+        .await?
+        .client)
+}
+
+async fn load(
+    source: &Source,
+    context: Option<&str>,
+    url: Option<&str>,
+) -> anyhow::Result<Connection> {
     let (kubeconfig, shown) = match source {
         Source::File(file) => (kubeconfig_file::read(file), file.display().to_string()),
         Source::Environment => (kubeconfig_file::read_environment(), "KUBECONFIG".to_owned()),
@@ -195,6 +208,9 @@ async fn load(source: &Source, context: Option<&str>) -> anyhow::Result<Connecti
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
         .await
         .with_context(|| format!("cannot use the kubeconfig {shown}"))?;
+    if let Some(url) = url {
+        (config.cluster_url, config.tls_server_name) = (url.parse()?, None);
+    }
     config.proxy_url = proxy::choose(proxy_url.as_deref(), &config.cluster_url)
         .with_context(|| format!("cannot use the proxy for the kubeconfig {shown}"))?;
     let url = config.cluster_url.to_string();

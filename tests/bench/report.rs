@@ -351,6 +351,9 @@ fn show_scale(out: &mut Table, scale: &Scale) {
         let name = format!("1 to {} replicas", scale.replicas);
         out.row(&name, &format!("{again:.2} s"));
     }
+    if let Some(status) = scale.status_seconds {
+        out.row("euston status", &format!("{status:.2} s"));
+    }
     out.row("memory idle", &mebibytes(scale.idle_resident_bytes));
     out.row(
         &format!("memory, {} pods", scale.available),

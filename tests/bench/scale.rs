@@ -36,6 +36,8 @@ pub(crate) struct Scale {
     /// The time from one replica to all with the code compiled; `None` if the first scale-up was
     /// incomplete.
     pub(crate) again_seconds: Option<f64>,
+    /// The slowest of five runs of `euston status` with all replicas; `None` if it fails, as in a release without it.
+    pub(crate) status_seconds: Option<f64>,
     pub(crate) idle_resident_bytes: u64,
     pub(crate) scaled_resident_bytes: u64,
 }
@@ -74,6 +76,7 @@ pub(crate) async fn measure(
     }
     sleep(SETTLE).await;
     let scaled_resident_bytes = cluster.resident_bytes()?;
+    let status_seconds = status_seconds(at, &cluster).await;
     let again_seconds = if available >= replicas {
         resize(&mut cluster, 1, limit).await?;
         // Keep the cost of the scale-down out of the next measurement.
@@ -92,9 +95,28 @@ pub(crate) async fn measure(
         seconds,
         pods_per_second: f64::from(available) / seconds,
         again_seconds,
+        status_seconds,
         idle_resident_bytes,
         scaled_resident_bytes,
     })
+}
+
+async fn status_seconds(at: &Setting<'_>, cluster: &Cluster) -> Option<f64> {
+    let mut slowest = Duration::ZERO;
+    for _ in 0..5 {
+        let mut command = tokio::process::Command::new(at.euston);
+        command
+            .args(["status", "--kubeconfig"])
+            .arg(cluster.kubeconfig());
+        let started = Instant::now();
+        command
+            .output()
+            .await
+            .ok()
+            .filter(|output| output.status.success())?;
+        slowest = slowest.max(started.elapsed());
+    }
+    Some(slowest.as_secs_f64())
 }
 
 async fn scale(deployments: &Api<Deployment>, replicas: u32) -> anyhow::Result<()> {

@@ -2,6 +2,24 @@
 groups:
   - name: euston-cluster
     rules:
+      - alert: EustonClusterFailure
+        expr: max by (reason) (euston_health_problems{level="failure", scope="cluster"} or euston_health_problems{reason="DataDamaged"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "euston status reports {{ $labels.reason }}."
+      - alert: EustonDataLogNoLeader
+        expr: euston_data_log_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The data log of server {{ $labels.instance }} is down, or has no leader."
+      - alert: EustonImagesMissing
+        expr: max by (reason) (euston_health_problems{reason="ImagesMissing"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "A server has lacked images for 30 minutes."
       - alert: EustonServerDown
         expr: up{job="euston-servers"} == 0
         for: 2m
@@ -107,6 +125,12 @@ groups:
           summary: "A controller on {{ $labels.instance }} has had more than 100 keys waiting for 15 minutes."
   - name: euston-workloads
     rules:
+      - alert: EustonApplicationFailure
+        expr: max by (reason) (euston_health_problems{level="failure", scope="namespace"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "euston status reports {{ $labels.reason }} for {{ $value }} objects."
       - alert: EustonWorkloadErrors
         expr: |
           sum by (namespace, workload_kind, workload) (rate(euston_workload_requests_total{status_class="5xx"}[5m]))

@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use euston_api::logs::Trap;
 use euston_api::scaling::SCALE_TO_ZERO;
+use euston_health::report::Problem;
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -17,6 +18,7 @@ use super::{logs, lookup};
 use crate::deploy::json::{items, text};
 use crate::deploy::{Target, url};
 use crate::output::{self, Format};
+use crate::status;
 
 /// The text shows fewer traps than `-o json`.
 const TRAPS_SHOWN: usize = 3;
@@ -28,19 +30,31 @@ struct Routes {
     services: Vec<Value>,
     ingresses: Vec<Value>,
     metrics: Vec<Value>,
+    problems: Vec<Problem>,
     /// The address for node ports.
     host: String,
 }
 
 impl Routes {
-    async fn load(target: &Target) -> anyhow::Result<Self> {
+    /// With `app`, only its problems.
+    async fn load(target: &Target, app: Option<&App>) -> anyhow::Result<Self> {
+        let workload = app.map(|app| format!("{}/{}", app.workload_kind(), app.name()));
+        let problems = status::problems(&target.client, &target.namespace, workload.as_deref());
         let list = |kind| target.list_optional(kind);
-        let (services, ingresses, metrics, nodes) = tokio::try_join!(
+        let (services, mut ingresses, metrics, nodes, problems) = tokio::try_join!(
             list("Service"),
             list("Ingress"),
             list("WorkloadMetrics"),
-            list("Node")
+            list("Node"),
+            async { Ok(problems.await) }
         )?;
+        let unserved = Vec::from_iter(problems.iter().filter_map(|one| one.host.as_deref()));
+        for rules in ingresses
+            .iter_mut()
+            .filter_map(|one| one["spec"]["rules"].as_array_mut())
+        {
+            rules.retain(|rule| !unserved.contains(&text(&rule["host"])));
+        }
         let server: http::Uri = target.server.parse()?;
         let mut host = url::host(&nodes, server.host().unwrap_or_default());
         if nodes.is_empty() {
@@ -53,6 +67,7 @@ impl Routes {
             services,
             ingresses,
             metrics,
+            problems,
             host,
         })
     }
@@ -134,7 +149,7 @@ pub(super) async fn list(session: &Session) -> anyhow::Result<()> {
     let (apps, children, routes) = tokio::try_join!(
         lookup::all(target),
         lookup::children(target, None),
-        Routes::load(target)
+        Routes::load(target, None)
     )?;
     let summaries = Vec::from_iter(apps.iter().map(|app| Summary::of(app, &children, &routes)));
     if session.format == Format::Json {
@@ -171,6 +186,8 @@ struct Status<'a> {
     variables: Vec<&'a str>,
     releases: Vec<ReleaseSummary<'a>>,
     traps: Vec<Trap>,
+    /// As in `euston status`.
+    problems: &'a [Problem],
 }
 
 #[derive(Serialize)]
@@ -183,8 +200,10 @@ struct ReleaseSummary<'a> {
 
 pub(super) async fn show(session: &Session, argument: &Name) -> anyhow::Result<()> {
     let (target, app) = (&session.target, &lookup::selected(session, argument).await?);
-    let (children, routes) =
-        tokio::try_join!(lookup::children(target, Some(app)), Routes::load(target))?;
+    let (children, routes) = tokio::try_join!(
+        lookup::children(target, Some(app)),
+        Routes::load(target, Some(app))
+    )?;
     let releases = releases(app, &children.sets).into_iter();
     let releases = releases.map(|release| ReleaseSummary {
         revision: release.revision,
@@ -201,6 +220,7 @@ pub(super) async fn show(session: &Session, argument: &Name) -> anyhow::Result<(
         variables: variables.map(|one| text(&one["name"])).collect(),
         releases: releases.collect(),
         traps: traps(target, app).await,
+        problems: &routes.problems,
     };
     match session.format {
         Format::Json => output::json(&status),
@@ -247,6 +267,9 @@ impl Status<'_> {
         let (one, mut out) = (&self.summary, String::new());
         writeln!(out, "{} in {location}", id(one.kind, one.name))?;
         let status = match one.reason.as_str() {
+            "" if self.problems.iter().any(Problem::is_failure) => {
+                format!("{}, with the failures below", one.status)
+            }
             "" => one.status.to_owned(),
             reason => format!("{}: {reason}", one.status),
         };
@@ -276,6 +299,9 @@ impl Status<'_> {
             if !value.is_empty() {
                 writeln!(out, "{label:<11}{value}")?;
             }
+        }
+        if !self.problems.is_empty() {
+            write!(out, "\n{}", status::describe(self.problems, 0))?;
         }
         let rows = Vec::from_iter(self.releases.iter().map(|release| {
             vec![

@@ -42,7 +42,8 @@ pub(crate) fn is_allowed(method: &Method, path: &str) -> bool {
     }
     let (group, rest) = match segments.as_slice() {
         ["", "version"]
-        | ["", "euston", "v1", "members"]
+        | ["", "euston", "v1", "members" | "status"]
+        | ["", "euston", "v1", "status", "servers"]
         | ["", "euston", "v1", "logs", _, _, _] => {
             return method == Method::GET;
         }
@@ -86,6 +87,8 @@ mod tests {
             ("GET /apis/eventing.knative.dev/v1/triggers", true),
             ("GET /euston/v1/triggers/a/b/deadletters", false),
             ("GET /euston/v1/databases/a/b/file", false),
+            ("GET /euston/v1/status", true),
+            ("GET /euston/v1/status/local", false),
             ("POST /euston/v1/members", false),
             ("GET /euston/v1/snapshot", false),
             ("GET /api/v1/namespaces/a/secrets", false),

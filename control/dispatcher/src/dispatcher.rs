@@ -61,6 +61,8 @@ pub(crate) struct State {
     pub(crate) files: Option<EventFiles>,
     /// Why there is no engine.
     pub(crate) problem: Option<String>,
+    /// Why the engine cannot store new events, although it still delivers.
+    pub(crate) storage_problem: Option<String>,
     pub(crate) has_new_availability: bool,
     /// The node and the outbox of each link.
     pub(crate) links: HashMap<u64, (String, Arc<Outbox>)>,
@@ -430,7 +432,9 @@ impl Dispatch for Dispatcher {
 
     fn availability(&self) -> Option<Result<(), String>> {
         match &*self.0.state.lock() {
-            state if state.engine.is_some() => Some(Ok(())),
+            state if state.engine.is_some() => {
+                Some(state.storage_problem.clone().map_or(Ok(()), Err))
+            }
             state => state.problem.clone().map(Err),
         }
     }

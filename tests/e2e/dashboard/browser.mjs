@@ -105,6 +105,7 @@ step("the overview shows the members and nodes of an empty cluster", async () =>
   await see("2 / 2", role("group", "Nodes ready"));
   await see(/\d.*%/, role("group", "Memory"));
   await see("No applications");
+  await row("Health", /NoBackupSchedule.*--backup-to/).waitFor();
   assert.doesNotMatch(page.url(), /token/);
   await screenshot("empty");
 });
@@ -404,6 +405,12 @@ step("capabilities, images, buckets and databases are shown", async () => {
   await euston(["db", "execute", "shop", "--create", "CREATE TABLE orders (id)", "--kubeconfig", cluster.kubeconfig]);
   await role("link", "Databases").click();
   await see("shop.default");
+  const annotations = { "euston.dev/replicated-data": "shop" };
+  await api("PATCH", `${DEPLOYMENTS}/hello`, { spec: { template: { metadata: { annotations } } } });
+  await go("apps/default/Deployment/hello");
+  await row("Databases", "shop.default").waitFor();
+  await row("Problems", /DeadLettersTrigger default\/rejected/).waitFor();
+  await screenshot("dependencies");
 });
 
 step("the keyboard selects pages, filters and the theme", async () => {

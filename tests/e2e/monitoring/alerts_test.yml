@@ -214,3 +214,29 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="EustonVolumeNearlyFull", alertstate="firing"})
         eval_time: 1h
         exp_samples: [{labels: '{instance="bad"}', value: 1}, {labels: '{instance="files"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'euston_data_log_has_leader{instance="bad"}', values: 0x60}
+      - {series: 'euston_data_log_has_leader{instance="good"}', values: 1x60}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="EustonDataLogNoLeader", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'euston_health_problems{instance="s1",level="failure",reason="DataLogDown",scope="cluster"}', values: 1x60}
+      - {series: 'euston_health_problems{instance="s2",level="failure",reason="DataLogDown",scope="cluster"}', values: 1x60}
+      - {series: 'euston_health_problems{instance="s1",level="failure",reason="DataDamaged",scope="namespace"}', values: 1x60}
+      - {series: 'euston_health_problems{instance="s1",level="failure",reason="Unavailable",scope="namespace"}', values: 1x60}
+      - {series: 'euston_health_problems{instance="s1",level="warning",reason="ImagesMissing",scope="cluster"}', values: 1x60}
+      - {series: 'euston_health_problems{instance="s1",level="warning",reason="Degraded",scope="namespace"}', values: 1x60}
+    promql_expr_test:
+      - expr: count by (reason) (ALERTS{alertname="EustonClusterFailure", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{reason="DataLogDown"}', value: 1}, {labels: '{reason="DataDamaged"}', value: 1}]
+      - expr: count by (reason) (ALERTS{alertname="EustonApplicationFailure", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{reason="DataDamaged"}', value: 1}, {labels: '{reason="Unavailable"}', value: 1}]
+      - expr: count by (reason) (ALERTS{alertname="EustonImagesMissing", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{reason="ImagesMissing"}', value: 1}]

@@ -3,4 +3,5 @@
 mod failover;
 mod prometheus;
 mod site;
+mod status;
 mod traffic;

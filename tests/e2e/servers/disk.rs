@@ -301,6 +301,10 @@ async fn a_namespace_cannot_fill_the_disk_and_deleting_works_when_another_progra
         .await;
     assert_eq!(s.run("get node s1 -o jsonpath={.spec.taints}"), "");
 
+    s.kubectl.apply(
+        r#"{"apiVersion": "eventing.knative.dev/v1", "kind": "Broker", "metadata": {"name": "b"}}"#,
+    );
+    s.kubectl.shows("get broker b", "True").await;
     s.fill_until(90);
     s.kubectl
         .shows("get pod w -o jsonpath={.status.reason}", "Evicted")
@@ -322,6 +326,15 @@ async fn a_namespace_cannot_fill_the_disk_and_deleting_works_when_another_progra
     assert_eq!(
         s.site.ask("s1", &["member", "list"])["members"][0]["health"],
         "disk-full"
+    );
+
+    s.kubectl
+        .shows("describe broker b", "more free disk space on s1")
+        .await;
+    let status = s.site.euston("s1", &["status"]);
+    assert!(
+        String::from_utf8_lossy(&status.stdout).contains("\"DiskFull\""),
+        "{status:?}"
     );
 
     s.fill_until(0);

@@ -8,7 +8,7 @@ use euston_apiserver::{ApiServer, CachedObjects};
 use euston_client::{Api, Informer, Selection, errors};
 use euston_data::names::{DATABASES, GROUP};
 use euston_data::{Error, Name};
-use euston_data_log::Service;
+use euston_data_log::{Service, Subject};
 use euston_kinds::data::{Database, FINALIZER};
 use futures::StreamExt;
 use jiff::Timestamp;
@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::catalog::{api_client, call, decode};
 use crate::limits::namespace_bytes_max;
 use crate::plan;
-use crate::plan::{History, Log, Step};
+use crate::plan::{History, Impairments, Log, Step};
 
 /// The least time between passes.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -62,7 +62,7 @@ pub async fn run(service: Service, api: ApiServer) {
                     count,
                     revision,
                     quotas.revision(),
-                    service.full_servers(),
+                    impairments(&service),
                 )
             });
             match inputs.is_some() && inputs == settled {
@@ -138,11 +138,26 @@ async fn read(service: &Service) -> Result<Log, Error> {
     {
         return Ok(Log::Disabled(why));
     }
-    let (summaries, full) = (service.list().await?, service.full_servers());
-    Ok(match full.is_empty() {
+    let (summaries, by) = (service.list().await?, impairments(service));
+    Ok(match by == Impairments::default() {
         true => Log::Listed(summaries),
-        false => Log::DiskFull(summaries, full),
+        false => Log::Impaired(summaries, by),
     })
+}
+
+fn impairments(service: &Service) -> Impairments {
+    let damage = service
+        .health()
+        .into_iter()
+        .flat_map(|health| health.damage);
+    let damaged = damage.filter_map(|damage| match &damage.subject {
+        Subject::Database(name) if damage.is_lost => Some((name.clone(), damage.to_string())),
+        _ => None,
+    });
+    Impairments {
+        full_servers: service.full_servers(),
+        damaged: damaged.collect(),
+    }
 }
 
 async fn within_limit<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {

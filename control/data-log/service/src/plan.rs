@@ -22,12 +22,19 @@ const PAGE_BYTES: u64 = 4096;
 /// The state of the data log, read after the objects.
 pub(crate) enum Log {
     Listed(Vec<Summary>),
-    /// The same, while these servers have no space for it.
-    DiskFull(Vec<Summary>, Vec<String>),
+    /// The same, while something affects databases.
+    Impaired(Vec<Summary>, Impairments),
     /// It cannot be created yet, for this reason.
     Disabled(String),
     /// It has not responded for some time.
     Unavailable,
+}
+
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Impairments {
+    pub(crate) full_servers: Vec<String>,
+    /// Databases of which no server has an intact copy, each with its message.
+    pub(crate) damaged: HashMap<Name, String>,
 }
 
 /// A write, in order of urgency.
@@ -102,7 +109,7 @@ pub(crate) fn steps(
     now: Timestamp,
 ) -> Vec<(Name, Step)> {
     let summaries = match log {
-        Log::Listed(summaries) | Log::DiskFull(summaries, _) => &summaries[..],
+        Log::Listed(summaries) | Log::Impaired(summaries, _) => &summaries[..],
         Log::Disabled(_) | Log::Unavailable => &[],
     };
     let mut used: HashMap<&str, u64> = HashMap::new();
@@ -204,6 +211,9 @@ fn readiness(
         ),
         (_, None) if object.size() > 0 => ("DataLost", data_lost(name)),
         (Log::Disabled(why), _) => ("Disabled", why.clone()),
+        (Log::Impaired(_, by), _) if let Some(why) = by.damaged.get(name) => {
+            ("Damaged", why.clone())
+        }
         (_, Some(found)) if found.kind != object.data_kind() => (
             "TypeMismatch",
             format!("the stored content has the type {:?}", found.kind),
@@ -211,11 +221,11 @@ fn readiness(
         (_, Some(found)) if is_full(found.size, object.bytes_max()) => {
             ("Full", "the database has reached spec.maxSize".to_owned())
         }
-        (Log::DiskFull(_, servers), _) => (
+        (Log::Impaired(_, by), _) if !by.full_servers.is_empty() => (
             "Full",
             format!(
                 "no database can grow until there is more free disk space on {}",
-                servers.join(", ")
+                by.full_servers.join(", ")
             ),
         ),
         _ if is_namespace_full => (
@@ -353,6 +363,23 @@ mod tests {
         assert_eq!(world.pass(&listed(8192)), "True 8192");
         world.quota = Some(10_000);
         assert_eq!(world.pass(&listed(8192)), "False (Full) 8192");
+    }
+
+    #[test]
+    fn damage_affects_only_its_own_database() {
+        for (damaged, expect) in [
+            ("shop.default", "False (Damaged) 1"),
+            ("bank.default", "True 1"),
+        ] {
+            let Log::Listed(summaries) = listed(1) else {
+                unreachable!()
+            };
+            let by = Impairments {
+                damaged: [(Name::new("team", damaged).unwrap(), String::new())].into(),
+                ..Impairments::default()
+            };
+            assert_eq!(World::new().pass(&Log::Impaired(summaries, by)), expect);
+        }
     }
 
     #[test]

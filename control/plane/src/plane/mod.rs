@@ -65,6 +65,7 @@ pub struct Plane {
     pub api: ApiServer,
     pub store: Store,
     pub data: euston_data_log::Service,
+    pub(crate) health: euston_health::Health,
     events: Events,
     /// Ends controllers and scheduler.
     working: CancellationToken,
@@ -98,7 +99,7 @@ impl Plane {
             HeartbeatService::start(members.clone(), config.terms, Some(node_client.clone()));
         let api_config = euston_apiserver::Config {
             store: config.store.clone(),
-            images: config.images,
+            images: config.images.clone(),
             node_client: Some(node_client.clone()),
             front_proxy: Some(front_proxy),
             advertise: Some(config.advertise),
@@ -125,6 +126,7 @@ impl Plane {
             store: config.store.clone(),
             peers: node_client.clone(),
         };
+        let is_dev = config.peer_port.is_none();
         let data_config = euston_data_log::Config {
             control: config.store.clone(),
             data_dir: config.data_dir.to_owned(),
@@ -141,6 +143,17 @@ impl Plane {
             euston_event_service::routes(events.current(), members, node_client.clone());
         let transfers = Transfers::new(&api, node_client.clone());
         let volumes = volume_transfer::routes(transfers);
+        let health = euston_health::Health::new(euston_health::Sources {
+            api: api.clone(),
+            store: config.store.clone(),
+            data: data.clone(),
+            images: config.images,
+            authority: config.pki.authority.clone(),
+            peers: node_client.clone(),
+            data_dir: config.data_dir.to_owned(),
+            is_dev,
+            backups: Default::default(),
+        });
         let certificates = crate::certificate::Service {
             encryption,
             renewer: renewer.clone(),
@@ -157,6 +170,7 @@ impl Plane {
             .merge(crate::library_routes::heartbeats(&heartbeats))
             .merge(databases)
             .merge(volumes)
+            .merge(health.routes())
             .merge(certificates.routes())
             .merge(at_rest.routes())
             .merge(crate::acme::routes(config.issuer.is_some()))
@@ -197,6 +211,7 @@ impl Plane {
             api,
             store: config.store,
             data,
+            health,
             events,
             working,
             serving,

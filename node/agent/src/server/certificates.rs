@@ -30,12 +30,15 @@ pub(super) fn routes() -> Router<Api> {
         )
 }
 
+pub(super) fn current(config: &AgentConfig) -> euston_tls::Identity {
+    let own = Renewable::find(&config.identity);
+    own.map_or_else(|| config.identity.clone(), |own| own.current())
+}
+
 /// The expiry metric of the node's certificate and of the CAs.
 pub(super) fn metrics(config: &AgentConfig) -> String {
-    let own = Renewable::find(&config.identity);
-    let own = own.map_or_else(|| config.identity.clone(), |own| own.current());
     expiry_metrics(
-        &[("node".to_owned(), own.cert_pem)],
+        &[("node".to_owned(), current(config).cert_pem)],
         &Trust::latest(&config.ca_pem),
     )
 }

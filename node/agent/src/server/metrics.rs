@@ -96,7 +96,7 @@ async fn traffic_history(
     in_json(&json)
 }
 
-fn in_json(json: &serde_json::Value) -> Response {
+pub(super) fn in_json(json: &serde_json::Value) -> Response {
     let headers = [(header::CONTENT_TYPE, "application/json")];
     (headers, json.to_string()).into_response()
 }

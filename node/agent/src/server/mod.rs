@@ -4,6 +4,7 @@
 mod certificates;
 mod databases;
 mod demand;
+mod health;
 mod metrics;
 mod recent_logs;
 mod remote;
@@ -86,6 +87,7 @@ pub(crate) fn router(
         .route(euston_data_node::LINK_PATH, get(tunnels::database_link))
         .route(euston_data::execute::ROUTE, post(databases::execute))
         .route(euston_runtime::schedule::RUN_PATH, post(schedules::run))
+        .route("/stats/health", get(health::report))
         .merge(remote::routes())
         .merge(metrics::routes())
         .merge(recent_logs::routes())

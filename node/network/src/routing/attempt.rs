@@ -47,6 +47,10 @@ impl<'a> Attempt<'a> {
             Err(Undelivered::Failed(error)) if !failure_status(error).is_server_error() => {}
             // Pods refuse while they start or drain, which costs a request nothing if it is quick.
             Err(Undelivered::Refused { .. }) if self.endpoint.place != Location::Outside => return,
+            Err(_) if self.endpoint.place != Location::ThisNode => {
+                self.observer.count_unanswered(self.service);
+                self.fail(Fault::Error);
+            }
             _ => self.fail(Fault::Error),
         }
         self.began = None;
@@ -78,6 +82,7 @@ impl Drop for Attempt<'_> {
             .began
             .is_some_and(|began| began.elapsed() >= UNRESPONSIVE_AFTER)
         {
+            self.observer.count_unanswered(self.service);
             self.fail(Fault::Error);
         }
     }

@@ -33,6 +33,14 @@ struct Marks<const N: usize> {
     idle: u32,
 }
 
+/// The start of the period that counts cover.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Since {
+    Start,
+    OlderMark,
+    NewerMark,
+}
+
 impl<L, const N: usize> Series<L, N> {
     fn add(&self, amounts: &[(usize, u64)]) {
         for (counter, amount) in amounts {
@@ -123,14 +131,16 @@ impl<L: Clone, const N: usize> Family<L, N> {
         self.series.store(Arc::new(all));
     }
 
-    /// The counters since each series began, or with `recent`, those that changed since the older mark.
-    pub(super) fn read(&self, recent: bool) -> Vec<(L, [u64; N])> {
+    /// The counters that changed in the period.
+    pub(super) fn read(&self, since: Since) -> Vec<(L, [u64; N])> {
         let read = |series: &Arc<Series<L, N>>| {
-            let mut values = series.totals();
-            if recent {
-                let older = series.marks.lock().older;
-                values = std::array::from_fn(|at| values[at].saturating_sub(older[at]));
-            }
+            let before = match since {
+                Since::Start => [0; N],
+                Since::OlderMark => series.marks.lock().older,
+                Since::NewerMark => series.marks.lock().newer,
+            };
+            let totals = series.totals();
+            let values = std::array::from_fn(|at| totals[at].saturating_sub(before[at]));
             (values != [0; N]).then(|| (series.labels.clone(), values))
         };
         self.series.load().values().filter_map(read).collect()

@@ -11,7 +11,7 @@ pub use observe::{FailureCause, Trapped};
 pub(crate) use observe::{Observer, error_type};
 
 use crate::workload::HASHER;
-use family::Family;
+use family::{Family, Since};
 use http::StatusCode;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -37,13 +37,17 @@ const EXTERNAL_CALLS_MAX: usize = 200;
 const PODS_MAX: usize = 16_384;
 /// Marks without a request until a series expires: 5 minutes, which several scrapes fall into.
 const IDLE_MARKS_MAX: u32 = 30;
+/// The shortest period of [`Traffic::latest`].
+const LATEST_MIN: Duration = Duration::from_secs(5);
 
 // A workload's counters, after the five status classes.
 const BUCKETS: usize = 5;
 const MICROS: usize = BUCKETS + DURATION_BOUNDS_MICROS.len() + 1;
 const COLD_STARTS: usize = MICROS + 1;
 const OUTLIER_FAILURES: usize = COLD_STARTS + 1;
-const TRAPS: usize = OUTLIER_FAILURES + 1;
+const SHED: usize = OUTLIER_FAILURES + 1;
+const UNANSWERED: usize = SHED + 1;
+const TRAPS: usize = UNANSWERED + 1;
 
 /// The request counters of one node.
 pub struct Traffic {
@@ -88,6 +92,10 @@ pub struct WorkloadCounts {
     pub traps: u64,
     /// Failures that ejected an endpoint from load balancing, or kept it ejected.
     pub outlier_failures: u64,
+    /// 5xx responses that refused a request because of overload.
+    pub shed: u64,
+    /// Requests that this node sent, and that got no response.
+    pub unanswered: u64,
     /// Requests by pod. Only recent counts have them.
     pub pods: BTreeMap<Arc<str>, u64>,
 }
@@ -178,13 +186,18 @@ impl Traffic {
         }
     }
 
-    fn read(&self, recent: bool, now: Instant) -> Snapshot {
+    /// The counts of the last 5 to 15 s, without pods and queues. Earlier successes cannot hide a failure of that length.
+    pub fn latest(&self, now: Instant) -> BTreeMap<Workload, WorkloadCounts> {
         let marks = self.marks.lock();
-        let mut snapshot = Snapshot {
-            window: now.saturating_duration_since(marks[0]),
-            ..Snapshot::default()
-        };
-        for (workload, values) in self.workloads.read(recent) {
+        self.workload_counts(match now.saturating_duration_since(marks[1]) < LATEST_MIN {
+            true => Since::OlderMark,
+            false => Since::NewerMark,
+        })
+    }
+
+    fn workload_counts(&self, since: Since) -> BTreeMap<Workload, WorkloadCounts> {
+        let all = self.workloads.read(since).into_iter();
+        all.map(|(workload, values)| {
             let counts = WorkloadCounts {
                 requests: std::array::from_fn(|at| values[at]),
                 duration_buckets: std::array::from_fn(|at| values[BUCKETS + at]),
@@ -192,19 +205,36 @@ impl Traffic {
                 cold_starts: values[COLD_STARTS],
                 traps: values[TRAPS],
                 outlier_failures: values[OUTLIER_FAILURES],
+                shed: values[SHED],
+                unanswered: values[UNANSWERED],
                 ..WorkloadCounts::default()
             };
-            snapshot.workloads.insert(workload, counts);
-        }
+            (workload, counts)
+        })
+        .collect()
+    }
+
+    fn read(&self, recent: bool, now: Instant) -> Snapshot {
+        let since = if recent {
+            Since::OlderMark
+        } else {
+            Since::Start
+        };
+        let marks = self.marks.lock();
+        let mut snapshot = Snapshot {
+            window: now.saturating_duration_since(marks[0]),
+            workloads: self.workload_counts(since),
+            ..Snapshot::default()
+        };
         if recent {
-            for ((workload, pod), [requests]) in self.pods.read(true) {
+            for ((workload, pod), [requests]) in self.pods.read(since) {
                 // A workload beyond the limit still lists its pods, which autoscalers need.
                 let counts = snapshot.workloads.entry(workload).or_default();
                 counts.pods.insert(pod, requests);
             }
         }
-        let calls = self.calls.read(recent).into_iter();
-        for (pair, values) in calls.chain(self.external_calls.read(recent)) {
+        let calls = self.calls.read(since).into_iter();
+        for (pair, values) in calls.chain(self.external_calls.read(since)) {
             let sums = snapshot.calls.entry(pair).or_default();
             *sums = std::array::from_fn(|at| sums[at] + values[at]);
         }
@@ -232,6 +262,8 @@ mod tests {
         traffic.pod_request(&web, &"p".into());
         traffic.call(&traffic.ingress, &web, StatusCode::OK);
         traffic.mark(at(1));
+        let latest = |seconds| traffic.latest(start + Duration::from_secs(seconds)).len();
+        assert_eq!((latest(14), latest(15)), (1, 0));
         let recent = traffic.read(true, at(2));
         let counts = &recent.workloads[&web];
         assert_eq!((recent.window.as_secs(), counts.pods["p"]), (20, 1));

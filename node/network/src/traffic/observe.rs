@@ -1,7 +1,7 @@
 //! Records metrics and spans on the request path.
 
 use super::{COLD_STARTS, Snapshot, TRAPS, Traffic, Workload};
-use crate::body::Body;
+use crate::body::{Body, is_shed};
 use crate::error::{SendError, failure_status};
 use crate::extensions::Sender;
 use crate::handler::{Handlers, Undelivered};
@@ -41,10 +41,14 @@ impl Inbound<'_> {
                 self.span.respond(self.status);
                 if self.status.is_server_error()
                     && self.began.is_some()
-                    && response.extensions_mut().remove::<Trapped>().is_some()
                     && let Some(workload) = self.to.workload()
                 {
-                    self.traffic.add(workload, &[(TRAPS, 1)]);
+                    let trapped = response.extensions_mut().remove::<Trapped>().is_some();
+                    let amounts = [
+                        (TRAPS, trapped.into()),
+                        (super::SHED, is_shed(response).into()),
+                    ];
+                    self.traffic.add(workload, &amounts);
                 }
             }
             Err(Undelivered::Failed(error)) => {
@@ -258,6 +262,15 @@ impl Observer {
             let status = StatusCode::SERVICE_UNAVAILABLE;
             self.traffic
                 .count(from, &workload_of(service), status, began);
+        }
+    }
+
+    /// Counts a request that no pod's node may count as an error: it was lost on the way, or its client gave up.
+    #[cold]
+    pub(crate) fn count_unanswered(&self, service: &Service) {
+        if self.traffic.is_enabled() {
+            self.traffic
+                .add(&workload_of(service), &[(super::UNANSWERED, 1)]);
         }
     }
 

@@ -432,6 +432,26 @@ pub const ALLOWED: &[Rule] = &[
         "it connects the dispatcher to the API server, and contains no code of a node",
     ),
     (
+        "euston-health",
+        &[
+            "euston-access",
+            "euston-api",
+            "euston-apiserver",
+            "euston-backup",
+            "euston-data",
+            "euston-data-log",
+            "euston-heartbeat",
+            "euston-images",
+            "euston-json",
+            "euston-knative",
+            "euston-machine",
+            "euston-management",
+            "euston-tls",
+            "raft-store",
+        ],
+        "it only reads a server's parts, and reaches nodes through their API",
+    ),
+    (
         "euston-supervisor",
         &[
             "euston-agent",

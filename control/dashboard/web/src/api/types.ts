@@ -232,3 +232,35 @@ export interface Image {
   size: number;
   created?: string;
 }
+
+export interface Problem extends Ref {
+  severity: "failure" | "warning";
+  reason: string;
+  message: string;
+  remedy: string;
+}
+
+export interface Count {
+  total: number;
+  failing: number;
+}
+
+export interface RaftGroup {
+  voters: number;
+  current: number;
+  tolerates: number;
+  quorum: boolean;
+}
+
+export interface ServerHealth {
+  id: string;
+  health: string;
+  dataLog: { state: string } | null;
+}
+
+export interface HealthReport {
+  healthy: boolean;
+  problems: Problem[];
+  counts: Record<"applications" | "databases" | "triggers", Count>;
+  cluster: { store: RaftGroup; dataLog: RaftGroup | null; lastBackup: string | null } | null;
+}

@@ -40,6 +40,17 @@ export function serviceOf({ metadata }: Resource): string {
   return `${metadata.namespace}/${metadata.labels?.[KNATIVE_SERVICE] ?? ""}`;
 }
 
+/** Whether the annotations of a pod template name a database of its namespace. */
+export function usesDatabase({ metadata }: Template, name: string): boolean {
+  const {
+    "euston.dev/replicated-data": application,
+    "euston.dev/databases": shared,
+    "euston.dev/local-data": local,
+  } = metadata?.annotations ?? {};
+  if (!application || local === "true") return false;
+  return name.startsWith(`${application}.`) || (shared ?? "").split(",").some((pair) => pair.split("=")[1]?.trim() === name);
+}
+
 function selectorText({ matchLabels = {}, matchExpressions = [] }: Selector = {}): string {
   const expressions = matchExpressions.map(({ key, operator, values = [] }) => {
     if (operator === "Exists") return key;

@@ -14,10 +14,12 @@ import { totals } from "../model/traffic";
 import { type Split, splitsOf, urlsOf } from "../model/urls";
 import { TrafficCharts } from "../ui/charts";
 import { Events } from "../ui/events";
+import { ProblemTable, useHealth } from "../ui/health";
 import { Card, ExternalLink, Facts, Header, Meter, Missing, Notice, Tabs, Yaml } from "../ui/parts";
 import { href } from "../ui/route";
 import { Actions, Revisions } from "./actions";
 import { Runs } from "./cron";
+import { AppDatabases } from "./databases";
 import { AppLogs } from "./logs";
 import { PodTable } from "./pods";
 import { Variables } from "./variables";
@@ -62,6 +64,7 @@ function Summary({ app }: { app: App }): VNode {
   const owner = ownerReferences?.find((reference) => reference.controller);
   const failing = pods.data?.find((pod) => podStatus(pod).tone === "bad") ?? pods.data?.find((pod) => !pod.spec.nodeName);
   const [problem] = failing ? podProblems(failing) : [];
+  const health = useHealth(app.namespace, app.workloads.map(({ kind, name }) => `${kind}/${name}`).join() || app.name).data;
   const idle = annotations?.[SCALE_TO_ZERO];
   return (
     <>
@@ -74,6 +77,11 @@ function Summary({ app }: { app: App }): VNode {
         <Notice title={problem.title}>
           {problem.detail} <a href={href("pods", app.namespace, failing.metadata.name)}>View the pod</a>
         </Notice>
+      )}
+      {health?.problems[0] && (
+        <Card title="Problems">
+          <ProblemTable problems={health.problems} />
+        </Card>
       )}
       <div class="card columns">
         <Facts
@@ -92,6 +100,7 @@ function Summary({ app }: { app: App }): VNode {
           }}
         />
       </div>
+      <AppDatabases app={app} />
       <TrafficCharts workloads={app.workloads} />
       {splitsOf(app, network).map((split) => (
         <SplitCard {...split} />

@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { type Listed, useList, usePoll } from "../api/poll";
-import type { Members, Node, NodeMetrics } from "../api/types";
+import type { Members, Node, NodeMetrics, ServerHealth } from "../api/types";
 import { age, bytes, number, percent, quantity } from "../model/format";
 import { nodeStatus } from "../model/status";
 import { Badge, Card, Empty, Filter, Header, Meter, Notice } from "../ui/parts";
@@ -53,6 +53,11 @@ export function NodeTable({ nodes, filter, brief }: { nodes: Nodes; filter?: str
 
 export function MemberCard({ brief }: { brief?: boolean }): VNode {
   const { data, error } = usePoll<Members>("/euston/v1/members");
+  const servers = usePoll<ServerHealth[]>(data && "/euston/v1/status/servers").data;
+  const members = data?.members.map((member) => {
+    const server = servers?.find(({ id }) => id === member.id);
+    return { ...member, health: server?.health ?? member.health, dataLog: server?.dataLog };
+  });
   return (
     <Card title="Raft members">
       {data?.quorum === false && <Notice title="No quorum">This is the last state known to the server that responded.</Notice>}
@@ -62,7 +67,7 @@ export function MemberCard({ brief }: { brief?: boolean }): VNode {
         <Empty title="Forbidden">Only an administrator with a client certificate can list the members.</Empty>
       ) : (
         <Table
-          list={{ data: data?.members, error }}
+          list={{ data: members, error }}
           id={(member) => member.id}
           empty={<Empty title="No members" />}
           columns={{
@@ -70,6 +75,7 @@ export function MemberCard({ brief }: { brief?: boolean }): VNode {
             Role: ({ id, learner }) => (id === data?.leader ? "Leader" : learner ? "Learner" : data?.leader ? "Follower" : "Voter"),
             Health: ({ health }) => <Badge label={health ?? "unknown"} tone={!health ? "idle" : health === "healthy" ? "good" : "bad"} />,
             Lag: (member) => member.lag ?? "–",
+            "Data log": !brief && ((member) => member.dataLog?.state ?? "–"),
             API: !brief && ((member) => member.clientUrls.join(", ")),
             Version: !brief && ((member) => member.version),
           }}

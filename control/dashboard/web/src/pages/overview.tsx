@@ -9,6 +9,7 @@ import { rank } from "../model/health";
 import { isTrue } from "../model/status";
 import { TrafficCharts } from "../ui/charts";
 import { Events } from "../ui/events";
+import { HealthCard, useHealth } from "../ui/health";
 import { Card, errorTitle, Header, Stat } from "../ui/parts";
 import { AppTable } from "./apps";
 import { MemberCard, type Nodes, NodeTable, useNodes } from "./nodes";
@@ -71,6 +72,7 @@ export function OverviewPage(): VNode {
         <Usage label="CPU" resource="cpu" nodes={nodes} format={number} />
         <Usage label="Memory" resource="memory" nodes={nodes} format={bytes} />
       </div>
+      <HealthCard health={useHealth(namespace)} />
       <TrafficCharts />
       <Card title="Applications" aside={<a href="#/apps">View all</a>}>
         <AppTable apps={apps} pageSize={6} />

@@ -1,0 +1,178 @@
+//! Collects this server's own facts.
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use euston_apiserver::ApiServer;
+use euston_backup::ScheduleStatus;
+use euston_data_log::MemberState;
+use euston_images::Digest;
+use euston_tls::{Authority, Certificate, HttpsClient};
+use jiff::Timestamp;
+use raft_store::{Alarm, DiskSpace, Store};
+use tokio::time::timeout;
+
+use crate::facts::{Backups, Damage, Disk, Images, Local, Member, View};
+use crate::report::Subject;
+
+/// The missing blobs, and the damaged databases, that a report names. It must stay under 1 MiB.
+const LISTED_MAX: usize = 1000;
+
+/// The parts of a server that have facts.
+pub struct Sources {
+    pub api: ApiServer,
+    pub store: Store,
+    pub data: euston_data_log::Service,
+    pub images: euston_images::Registry,
+    pub authority: Arc<Authority>,
+    /// For other servers and for nodes.
+    pub peers: HttpsClient,
+    pub data_dir: PathBuf,
+    pub is_dev: bool,
+    /// Set once a schedule runs.
+    pub backups: OnceLock<Box<dyn Fn() -> ScheduleStatus + Send + Sync>>,
+}
+
+pub(crate) fn images(missing: &[Digest]) -> Images {
+    let mut digests = Vec::from_iter(missing.iter().take(LISTED_MAX).map(Digest::to_string));
+    digests.sort();
+    Images {
+        missing: missing.len(),
+        digests,
+    }
+}
+
+impl Sources {
+    /// A member that needs longer for a linearizable read is lagging. It grows with the latency of links and disks.
+    pub(crate) fn read_timeout(&self) -> Duration {
+        self.store
+            .election_timeout()
+            .clamp(Duration::from_secs(1), Duration::from_secs(5))
+    }
+
+    pub(crate) async fn local(&self) -> Local {
+        let inventory = timeout(self.read_timeout(), self.images.inventory());
+        let (store, (data_log, damage), inventory, disk) = tokio::join!(
+            self.store_view(),
+            Box::pin(self.data_view()),
+            Box::pin(inventory),
+            self.disk()
+        );
+        let inventory = inventory
+            .ok()
+            .and_then(Result::ok)
+            .filter(|one| one.is_current);
+        Local {
+            id: self.store.status().member_id,
+            store,
+            data_log,
+            is_over_quota: self
+                .store
+                .alarms()
+                .iter()
+                .any(|(_, alarm)| *alarm == Alarm::NoSpace),
+            damage,
+            images: inventory.map(|inventory| images(&inventory.missing)),
+            disk,
+            certificates_expire: self.certificates_expire(),
+            backups: self
+                .backups
+                .get()
+                .map(|status| status())
+                .map(|status| Backups {
+                    interval_seconds: status.interval.as_secs(),
+                    newest: status.newest,
+                    omissions: status.missing_volumes + status.damaged_databases,
+                    error: status.error,
+                }),
+        }
+    }
+
+    async fn store_view(&self) -> View {
+        let store = &self.store;
+        let is_current = store.leader().is_some()
+            && matches!(
+                timeout(self.read_timeout(), store.read_index()).await,
+                Ok(Ok(_))
+            );
+        let (own, statuses) = (store.status(), store.member_statuses());
+        let members = Vec::from_iter(store.members().iter().map(|member| {
+            let status = statuses.iter().find(|status| status.id == member.id);
+            Member {
+                server: member.id,
+                is_voter: !member.learner,
+                is_leader: own.leader == Some(member.id),
+                is_reachable: member.id == own.member_id || status.is_some_and(|one| one.reachable),
+                is_full: status.is_some_and(|one| one.space != DiskSpace::Available),
+                lag: status.and_then(|one| one.lag),
+            }
+        }));
+        View {
+            is_current,
+            is_joining: own.learner,
+            failure: own.stopped.map(|cause| cause.to_string()),
+            voters: members.iter().filter(|member| member.is_voter).count(),
+            members,
+        }
+    }
+
+    async fn data_view(&self) -> (Option<View>, Vec<Damage>) {
+        let is_current = self.data.health().is_some_and(|health| health.has_leader)
+            && matches!(
+                timeout(self.read_timeout(), self.data.position()).await,
+                Ok(Ok(_))
+            );
+        let Some(health) = self.data.health() else {
+            return (None, Vec::new());
+        };
+        let is_joining = matches!(health.state, MemberState::Starting | MemberState::Joining);
+        let runs = is_joining || matches!(health.state, MemberState::Voter);
+        let members = health.members.iter().map(|member| Member {
+            server: member.server,
+            is_voter: member.is_voter,
+            is_leader: member.is_leader,
+            is_reachable: member.is_reachable,
+            is_full: member.is_full,
+            lag: member.lag,
+        });
+        let view = View {
+            is_current,
+            is_joining,
+            failure: (!runs).then_some(health.reason),
+            voters: health.voters,
+            members: members.collect(),
+        };
+        let damage = health.damage.iter().take(LISTED_MAX).map(|damage| Damage {
+            subject: match &damage.subject {
+                euston_data_log::Subject::Database(name) => {
+                    Subject::new(name.namespace(), "Database", name.name())
+                }
+                _ => Subject::new("", "Events", ""),
+            },
+            is_lost: damage.is_lost,
+        });
+        (Some(view), damage.collect())
+    }
+
+    async fn disk(&self) -> Option<Disk> {
+        let dir = self.data_dir.clone();
+        let measured = tokio::task::spawn_blocking(move || rustix::fs::statvfs(dir).ok());
+        let found = timeout(self.read_timeout(), measured).await.ok()?.ok()??;
+        Some(Disk {
+            free_bytes: found.f_bavail.saturating_mul(found.f_frsize),
+            total_bytes: found.f_blocks.saturating_mul(found.f_frsize),
+        })
+    }
+
+    fn certificates_expire(&self) -> Option<Timestamp> {
+        let own = self
+            .authority
+            .certificates()
+            .into_iter()
+            .map(|(_, pem)| pem);
+        let all = own.chain([self.authority.serving_ca_pem()]);
+        all.filter_map(|pem| Certificate::parse(&pem).ok()?.not_after.try_into().ok())
+            .min()
+    }
+}
