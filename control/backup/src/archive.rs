@@ -78,7 +78,7 @@ impl Contents {
     pub fn check_intact(&self) -> anyhow::Result<()> {
         ensure!(
             self.damaged_databases.is_empty(),
-            "the backup is incomplete, because no running server had an intact copy of this damaged data: {}. Everything else is saved and can be restored",
+            "the backup is incomplete, because the server could not repair this damaged data: {}. Everything else is saved and can be restored",
             self.damaged_databases.join(", ")
         );
         Ok(())
