@@ -24,6 +24,8 @@ const STOP_WAIT: Duration = Duration::from_millis(2500);
 /// Reads of files at a time; further ones wait.
 const READS_MAX: usize = 8;
 const SPACE_INTERVAL: u64 = 1000;
+/// Between checks of the data log, whose failure an idle engine would not notice.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// The longest sleep. Tokio's timers have a limit.
 const SLEEP_MAX: u64 = 3_600_000;
 
@@ -155,6 +157,36 @@ async fn serve(shared: &Arc<Shared>, log: &mut EventLog) -> Result<(), Error> {
         biased;
         ended = commit_when_due(shared, log, &commit_due) => ended,
         never = read_and_tick(shared, files, &commit_due) => match never {},
+        never = Box::pin(check_storage(shared)) => match never {},
+    }
+}
+
+async fn check_storage(shared: &Shared) -> Infallible {
+    let mut failures = 0_u32;
+    loop {
+        let error = shared.data.position().await.err();
+        failures = if error.is_some() {
+            failures.saturating_add(1)
+        } else {
+            0
+        };
+        let full = shared.data.full_servers().join(", ");
+        // One failure may be an election.
+        let problem = match error.filter(|_| failures > 1) {
+            Some(error) => Some(error.to_string()),
+            None if full.is_empty() => None,
+            None => Some(format!(
+                "no event is accepted until there is more free disk space on {full}"
+            )),
+        };
+        {
+            let mut state = shared.state.lock();
+            if state.storage_problem != problem {
+                (state.storage_problem, state.has_new_availability) = (problem, true);
+                shared.changed.notify_one();
+            }
+        }
+        sleep(CHECK_INTERVAL).await;
     }
 }
 

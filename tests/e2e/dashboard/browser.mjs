@@ -409,7 +409,7 @@ step("capabilities, images, buckets and databases are shown", async () => {
   await api("PATCH", `${DEPLOYMENTS}/hello`, { spec: { template: { metadata: { annotations } } } });
   await go("apps/default/Deployment/hello");
   await row("Databases", "shop.default").waitFor();
-  await row("Problems", /DeadLettersTrigger default\/rejected/).waitFor();
+  await row("Problems", /TriggerNotReadyTrigger default\/orphan/).waitFor();
   await screenshot("dependencies");
 });
 

@@ -44,7 +44,7 @@ fn the_command_line_imports_only_lower_layers() {
         "cli/src",
         &[
             // These need the whole command line.
-            &["node_plan"],
+            &["node_plan", "preflight"],
             &["config_file", "manual", "node_process"],
             &["args"],
             // Commands.
@@ -55,7 +55,7 @@ fn the_command_line_imports_only_lower_layers() {
             &["app"],
             &["backup", "certificate", "deploy", "encryption"],
             &["db", "event", "image", "kv", "token", "version"],
-            &["kubeconfig", "streaming"],
+            &["kubeconfig", "status", "streaming"],
             // Flags and helpers that commands share.
             &["acme", "cluster", "project"],
             &["global"],
