@@ -655,7 +655,7 @@ pub const WITHIN: &[(&str, &str, &[&str], &str)] = &[
             "logging.rs",
             "server/cloud.rs",
             "store",
-            "snapshot.rs",
+            "snapshot",
         ],
         "only commands that run a store member or read its files use the store; the others are API clients",
     ),
