@@ -46,8 +46,9 @@ class Health:
         self._successes = {name: Success(0, time.monotonic()) for name in applications}
         self._errors: dict[str, str] = {}
         self._violation: str | None = None
-        for target in [self._probe_all, self._watch]:
-            threading.Thread(target=target, daemon=True).start()
+        for name in applications:
+            threading.Thread(target=self._keep_probing, args=[name], daemon=True).start()
+        threading.Thread(target=self._watch, daemon=True).start()
 
     def check(self) -> None:
         """Fails if an outage went unreported. Then waits for a status without failures, so that one which always fails cannot pass."""
@@ -124,17 +125,18 @@ class Health:
                 self._violation = f"euston status failed: {error!r}"
                 return
             # The status may have seen the recovery before a probe did.
-            time.sleep(2 * PROBE_PAUSE)
+            time.sleep(4 * PROBE_PAUSE)
             for name, success in self._successes.items():
                 if success.arrived <= limit:
                     when, error_text = time.strftime("%H:%M:%S", time.gmtime()), self._errors.get(name)
                     self._violation = f"at {when}, {name} had failed for over {UNREPORTED_MAX} s ({error_text}), and the status had no failure"
 
-    def _probe_all(self) -> None:
-        """Each request has a thread, so that one which hangs does not delay the next."""
+    def _keep_probing(self, application: str) -> None:
+        """A request that hangs delays the next only briefly, but enough not to overload a slow database."""
         for number in itertools.count():
-            for name in self._successes:
-                threading.Thread(target=self._probe, args=[name, f"probe{number}"], daemon=True).start()
+            request = threading.Thread(target=self._probe, args=[application, f"probe{number}"], daemon=True)
+            request.start()
+            request.join(2 * PROBE_PAUSE)
             time.sleep(PROBE_PAUSE)
 
     def _probe(self, application: str, name: str) -> None:
