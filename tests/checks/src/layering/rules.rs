@@ -653,7 +653,9 @@ pub const WITHIN: &[(&str, &str, &[&str], &str)] = &[
         &[
             "dev/boot.rs",
             "logging.rs",
+            "server/args.rs",
             "server/cloud.rs",
+            "server/launch.rs",
             "store",
             "snapshot",
         ],
