@@ -308,6 +308,10 @@ fn servers(store: &Store, data: &euston_data_log::Service) -> Result<Vec<Server>
             own.name, health.reason
         );
         return Err(match health.state {
+            _ if own.leader.is_none() => Obstacle::Refuse(format!(
+                "{} has no quorum, or has been removed; see `euston member list` on another server",
+                own.name
+            )),
             MemberState::Starting | MemberState::Joining => Obstacle::Wait(why),
             _ => Obstacle::Refuse(format!("{why}; run this command on another server")),
         });
