@@ -303,6 +303,22 @@ async fn members_join_as_learners_are_promoted_replaced_and_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_stops_when_a_majority_of_the_others_says_that_it_was_removed() {
+    for (size, majority) in [(2, 1), (3, 2)] {
+        let group = Group::of(size).await;
+        let store = group.store(0);
+        for other in 1..=majority {
+            put(store, "running", "v").await;
+            store
+                .inbox()
+                .told_removed(group.store(other).status().member_id);
+        }
+        let cause = until("the member stops", async || store.status().stopped).await;
+        assert!(matches!(cause, StopCause::Removed), "{cause}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn leases_live_on_through_another_leader_and_end() {
     let mut group = Group::of(3).await;
     let leader = group.leader().await;

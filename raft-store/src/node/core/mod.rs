@@ -461,7 +461,7 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         self.raft.report_unreachable(member);
     }
 
-    /// A member says that this one has been removed. One alone may be wrong; a majority is not.
+    /// A member says that this one has been removed. One alone may be wrong; a majority of the others is not.
     pub(super) fn told_removed(&mut self, by: u64) {
         let members = self.shared.state.read().members();
         if members
@@ -470,7 +470,8 @@ impl<D: Disk, O: Outlet> Core<D, O> {
         {
             self.told_removed_by.insert(by);
         }
-        let voters = members.iter().filter(|member| !member.learner).count();
+        let others = members.iter().filter(|one| one.id != self.raft.raft.id);
+        let voters = others.filter(|member| !member.learner).count();
         if self.told_removed_by.len() > voters / 2 {
             self.removed = true;
         }
