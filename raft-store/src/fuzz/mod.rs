@@ -11,6 +11,7 @@ pub const TARGETS: &[Target] = &[
     ("command", crate::command::fuzz::command),
     ("entries", crate::node::fuzz::entries),
     ("etcd_snapshot", crate::node::fuzz::database),
+    ("files", crate::node::fuzz::files),
     ("frame", crate::node::fuzz::frame),
     ("history", crate::mvcc::fuzz::history),
     ("identity", crate::node::fuzz::identity),

@@ -30,6 +30,7 @@ use crate::member::Member;
 use crate::mvcc::{State, rebuilt};
 use crate::txn::Txn;
 
+pub(crate) use super::files::fuzz::files;
 pub(crate) use super::snapshot::fuzz::{database, snapshot};
 
 /// Frames and snapshot headers from other members. Anything that decodes must survive a round trip.
@@ -293,6 +294,7 @@ pub(crate) fn seeds() -> Vec<Seed> {
     ];
     let databases = super::snapshot::fuzz::seeds();
     seeds.extend(databases.map(|seed| ("etcd_snapshot", seed)));
+    seeds.extend(super::files::fuzz::seeds().map(|seed| ("files", seed)));
     let frames = super::frame::tests::frames();
     seeds.extend(
         frames

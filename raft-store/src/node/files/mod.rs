@@ -13,6 +13,8 @@
 //! ```
 
 mod checksums;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(super) mod fuzz;
 mod offline;
 mod reader;
 mod repair;

@@ -15,7 +15,7 @@ use crate::file::{FileId, FileOp};
 use crate::node::dir::write_whole;
 
 const NAME: &str = "SIZES";
-const MAGIC: &[u8] = b"EUSTSIZ1";
+pub(super) const MAGIC: &[u8] = b"EUSTSIZ1";
 
 pub(super) type Sizes = imbl::OrdMap<FileId, u64>;
 
@@ -37,18 +37,26 @@ pub(super) fn apply(sizes: &mut Sizes, op: &FileOp) {
 }
 
 pub(super) fn write(root: &Path, group: u64, index: u64, sizes: &Sizes) -> io::Result<()> {
+    let bytes = encode(group, index, sizes);
+    write_whole(&root.join(NAME), |file| file.write_all(&bytes))
+}
+
+pub(super) fn encode(group: u64, index: u64, sizes: &Sizes) -> Vec<u8> {
     let mut bytes = [MAGIC, &group.to_le_bytes(), &index.to_le_bytes()].concat();
     for (id, size) in sizes {
         bytes.extend_from_slice(&id.0.to_le_bytes());
         bytes.extend_from_slice(&size.to_le_bytes());
     }
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
-    write_whole(&root.join(NAME), |file| file.write_all(&bytes))
+    bytes
 }
 
 /// The stored list, if it is valid for the snapshot at `index`.
 pub(super) fn read(root: &Path, group: u64, index: u64) -> Option<Sizes> {
-    let bytes = fs::read(root.join(NAME)).ok()?;
+    decode(&fs::read(root.join(NAME)).ok()?, group, index)
+}
+
+pub(super) fn decode(bytes: &[u8], group: u64, index: u64) -> Option<Sizes> {
     let (body, checksum) = bytes.split_last_chunk()?;
     let rest = body
         .strip_prefix(MAGIC)?

@@ -20,11 +20,11 @@ use super::{CHUNK_BYTES, View, repair};
 use crate::file::FileId;
 use crate::node::dir::sync_dir;
 
-const MAGIC: &[u8] = b"EUSTFIL1";
+pub(super) const MAGIC: &[u8] = b"EUSTFIL1";
 const HEADER_BYTES: usize = 32;
 const CHECKED_BYTES: usize = HEADER_BYTES - 4;
-const END: u64 = u64::MAX;
-const DAMAGE: u64 = END - 1;
+pub(super) const END: u64 = u64::MAX;
+pub(super) const DAMAGE: u64 = END - 1;
 /// A large file is synced at this interval, so that no sync of a log waits behind all of it.
 const UNSYNCED_BYTES: u64 = 8 << 20;
 
@@ -60,7 +60,12 @@ pub(in crate::node) fn pack(
     write_block(out, blocks, END, &[]).map(|()| damaged)
 }
 
-fn write_block(out: &mut impl Write, file: u128, offset: u64, data: &[u8]) -> io::Result<()> {
+pub(super) fn write_block(
+    out: &mut impl Write,
+    file: u128,
+    offset: u64,
+    data: &[u8],
+) -> io::Result<()> {
     let length = (data.len() as u32).to_le_bytes();
     let header = [&file.to_le_bytes()[..], &offset.to_le_bytes(), &length].concat();
     out.write_all(&header)?;
