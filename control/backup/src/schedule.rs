@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail};
 use euston_machine::describe;
 use jiff::Timestamp;
 use prometheus::{IntCounter, IntGauge, Registry, TextEncoder};
@@ -51,10 +51,11 @@ impl ScheduleOptions {
         let text = &self.location;
         if let Location::Directory(dir) =
             Location::new(text, &self.s3).context("cannot use --backup-to")?
+            && let Some(file) = dir.ancestors().find(|path| path.is_file())
         {
-            ensure!(
-                !dir.is_file(),
-                "cannot use --backup-to: {text} is a file, not a directory"
+            bail!(
+                "cannot use --backup-to: {} is a file, not a directory",
+                file.display()
             );
         }
         Ok(())
@@ -150,7 +151,7 @@ impl Schedule {
         // Servers that start together would all find the first backup due.
         tokio::time::sleep(self.follower_delay().min(CLOCK_CHECK)).await;
         loop {
-            if self.is_due() {
+            if self.is_due() || self.has_failed() {
                 let error = Box::pin(self.back_up())
                     .await
                     .err()
@@ -158,16 +159,24 @@ impl Schedule {
                 self.status
                     .send_modify(|status| status.error.clone_from(&error));
                 if let Some(why) = error {
-                    self.metrics.failures.inc();
-                    tracing::error!(
-                        "the scheduled backup to {} failed: {why}",
-                        self.options.location
-                    );
+                    self.count_failure(&why);
                     tokio::time::sleep(self.options.interval.min(RETRY)).await;
                 }
             }
             tokio::time::sleep((self.options.interval / 20).min(CLOCK_CHECK)).await;
         }
+    }
+
+    fn has_failed(&self) -> bool {
+        self.status.borrow().error.is_some()
+    }
+
+    fn count_failure(&self, why: &str) {
+        self.metrics.failures.inc();
+        tracing::error!(
+            "the scheduled backup to {} failed: {why}",
+            self.options.location
+        );
     }
 
     fn follower_delay(&self) -> Duration {
@@ -190,7 +199,10 @@ impl Schedule {
         let location = Location::new(&self.options.location, &self.options.s3)?;
         let is_first = self.list(&location).await?.is_empty();
         if !self.is_due() {
-            return Ok(());
+            return match self.has_failed() {
+                true => self.apply_retention(&location).await,
+                false => Ok(()),
+            };
         }
         let cluster = self.source.cluster_id();
         let is_foreign = |name: &Name| name.origin != MANUAL && name.origin != cluster;
@@ -215,13 +227,20 @@ impl Schedule {
         for volume in contents.missing() {
             tracing::warn!("the backup {name} lacks the claim {volume}");
         }
-        let own = self.list(&location).await?;
+        // Another attempt would not help, and the status has the number of such databases.
+        if let Err(error) = contents.check_intact() {
+            self.count_failure(&describe::sentence(&error));
+        }
+        self.apply_retention(&location).await
+    }
+
+    async fn apply_retention(&self, location: &Location) -> anyhow::Result<()> {
+        let own = self.list(location).await?;
         for old in selection::expired(&own, self.options.keep) {
-            let deleted = catalog::delete(&location, old).await;
+            let deleted = catalog::delete(location, old).await;
             deleted.with_context(|| format!("cannot delete the old backup {}", old.name))?;
         }
-        location.delete_partial().await?;
-        contents.check_intact()
+        location.delete_partial().await
     }
 
     /// This cluster's scheduled archives, oldest first. Records the newest.

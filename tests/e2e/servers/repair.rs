@@ -116,6 +116,16 @@ async fn a_backup_with_a_lost_database_fails_but_restores_and_displaces_no_compl
     }
     let kept = json!([[], ["default/big.default"]]);
     listed(kept.clone(), listed(kept, Value::Null).await).await;
+    until(
+        "the status blames the database, not the schedule",
+        || async {
+            let text = String::from_utf8(site.euston("s1", &["status"]).stdout).unwrap();
+            let found = ["DataDamaged", "BackupIncomplete", "BackupFailing"]
+                .map(|reason| text.contains(reason));
+            (found == [true, true, false]).then_some(()).ok_or(text)
+        },
+    )
+    .await;
     drop(server);
 
     let _restored = site.server(
