@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { spansOf } from "./src/model/ansi";
-import { ofCronJob, ofWorkload } from "./src/model/apps";
+import { ofCronJob, ofWorkload, usesDatabase } from "./src/model/apps";
 import { edited, formatEnv, parseEnv } from "./src/model/env";
 import { failingFirst, withErrors } from "./src/model/health";
 import { policyOf, verdict } from "./src/model/policy";
@@ -122,4 +122,10 @@ test("a namespace without a policy follows the cluster's default, which may be u
   assert.equal(label(), "Cluster default");
   assert.equal(label({ "euston.dev/capabilities": "files, events" }, defaults), "Allowed");
   assert.equal(label({ "euston.dev/capabilities": "" }, defaults), "Denied");
+});
+
+test("an application with a dot in its name has its own databases", () => {
+  const names = ["shop.v2", "shop-v2.default", "shop-v2-c923e4c41d.default"];
+  const used = (app) => names.filter((name) => usesDatabase({ metadata: { annotations: { "euston.dev/replicated-data": app } } }, name));
+  assert.deepEqual(["shop", "shop-v2", "shop.v2"].flatMap(used), names);
 });

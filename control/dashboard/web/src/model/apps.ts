@@ -48,7 +48,12 @@ export function usesDatabase({ metadata }: Template, name: string): boolean {
     "euston.dev/local-data": local,
   } = metadata?.annotations ?? {};
   if (!application || local === "true") return false;
-  return name.startsWith(`${application}.`) || (shared ?? "").split(",").some((pair) => pair.split("=")[1]?.trim() === name);
+  // A name that is no DNS label is shortened and gets a hash, which is not compared.
+  const isOwn =
+    application.includes(".") || application.length > 63
+      ? /^([^.]*)-[0-9a-f]{10}\./.exec(name)?.[1] === application.replaceAll(".", "-").slice(0, 52)
+      : name.startsWith(`${application}.`);
+  return isOwn || (shared ?? "").split(",").some((pair) => pair.split("=")[1]?.trim() === name);
 }
 
 function selectorText({ matchLabels = {}, matchExpressions = [] }: Selector = {}): string {
