@@ -70,6 +70,7 @@ fn summary(report: &Report, now: Timestamp) -> String {
     let group = |group: &Group| {
         let margin = match group.tolerates {
             _ if !group.quorum => "no quorum".to_owned(),
+            _ if group.current <= group.voters / 2 => "quorum unknown".to_owned(),
             0 => "none may fail".to_owned(),
             count => format!("{count} may fail"),
         };
@@ -91,6 +92,7 @@ fn summary(report: &Report, now: Timestamp) -> String {
             )
         };
         lines.extend([
+            ("Reported by:", report.server.clone()),
             ("Store:", group(&cluster.store)),
             (
                 "Data log:",

@@ -17,6 +17,8 @@ pub(crate) struct Local {
     pub(crate) store: View,
     pub(crate) data_log: Option<View>,
     pub(crate) is_over_quota: bool,
+    /// The ID of another cluster whose servers call this one.
+    pub(crate) other_cluster: Option<u64>,
     pub(crate) damage: Vec<Damage>,
     pub(crate) images: Option<Images>,
     pub(crate) disk: Option<Disk>,

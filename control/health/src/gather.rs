@@ -44,7 +44,7 @@ impl Sources {
                     .iter()
                     .any(|one| one.id == server.id && !one.reachable)
             }) {
-                return "its peer port is silent too".to_owned();
+                return "its peer port is unreachable too".to_owned();
             }
         }
     }

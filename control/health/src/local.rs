@@ -30,6 +30,8 @@ pub struct Sources {
     pub peers: HttpsClient,
     pub data_dir: PathBuf,
     pub is_dev: bool,
+    /// The ID of another cluster whose servers call this one.
+    pub other_cluster: Box<dyn Fn() -> Option<u64> + Send + Sync>,
     /// Set once a schedule runs.
     pub backups: OnceLock<Box<dyn Fn() -> ScheduleStatus + Send + Sync>>,
 }
@@ -72,6 +74,7 @@ impl Sources {
                 .alarms()
                 .iter()
                 .any(|(_, alarm)| *alarm == Alarm::NoSpace),
+            other_cluster: (self.other_cluster)(),
             damage,
             images: inventory.map(|inventory| images(&inventory.missing)),
             disk,

@@ -117,6 +117,12 @@ impl SharedPort {
             primary: Some(Arc::clone(&self.0)),
         }
     }
+
+    /// The ID of another cluster whose members keep calling the first group, with certificates that it would accept.
+    pub fn other_cluster(&self) -> Option<u64> {
+        let (id, called) = (*self.0.other_cluster.lock())?;
+        (called.elapsed() / 5 < self.0.config.backoff_max).then_some(id)
+    }
 }
 
 impl PeerNetwork {

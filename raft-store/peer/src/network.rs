@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -41,6 +42,8 @@ pub(crate) struct Network {
     /// Takes the calls for the network that shares this one's port.
     pub(crate) secondary: RwLock<Option<PeerService>>,
     pub(crate) received: Received,
+    /// The last other cluster that called with a member's certificate, and when.
+    pub(crate) other_cluster: Mutex<Option<(u64, Instant)>>,
     /// Cancelled to stop all tasks gracefully.
     pub(crate) stop: CancellationToken,
     /// Cancelled to abort whatever is still running.
@@ -75,6 +78,7 @@ impl Network {
             is_secondary: false,
             secondary: RwLock::default(),
             received: Received::default(),
+            other_cluster: Mutex::default(),
             stop: CancellationToken::new(),
             force: CancellationToken::new(),
             tasks: TaskTracker::new(),
@@ -210,6 +214,9 @@ impl Network {
             }
             Err(refusal) => {
                 self.received.refused.add(1);
+                if refusal.reason == Reason::Cluster && identity().is_ok() {
+                    *self.other_cluster.lock() = Some((call.cluster_id, Instant::now()));
+                }
                 // Unknown IDs are arbitrary, so they all count as one caller.
                 let from = if known { call.from } else { 0 };
                 if self.refusals_said.lock().is_news((from, refusal.reason)) {

@@ -83,9 +83,13 @@ pub(super) fn check(facts: &Facts, cluster: &mut Cluster, out: &mut Vec<Problem>
 }
 
 fn node_problem(node: &Node, subject: &Subject, is_on_server: bool) -> Option<Problem> {
-    let (name, role) = (node.name(), if is_on_server { "server" } else { "agent" });
+    let name = node.name();
+    let restart = match is_on_server {
+        true => "run `systemctl restart euston-server` on it",
+        false => "run `systemctl restart euston-agent` on it; a former server must join again",
+    };
     let restart = format!(
-        "check its network, or run `systemctl restart euston-{role}` on it; if it is lost, `kubectl delete node {name}`"
+        "check its network, or {restart}; if it is lost or was removed, `kubectl delete node {name}`"
     );
     let (reason, message, remedy) = match &node.report {
         _ if !node.is("Ready") => ("NodeNotReady", "it is not ready".to_owned(), restart),

@@ -38,10 +38,10 @@ pub(crate) fn readiness(facts: &Servers) -> String {
 
 pub(super) fn check(facts: &Servers, out: &mut Vec<Problem>) -> Cluster {
     let (store, data_log) = (Group::store(facts), Group::data_log(facts));
-    let mut add = |severity, reason, message: &str, remedy| {
+    let mut add = |severity, reason, message: &str, remedy: &str| {
         out.push(Subject::cluster().problem(severity, reason, message, remedy))
     };
-    let restart = "start the missing servers; if they are lost, stop the others and run `euston snapshot force-new --data-dir DIR` on one";
+    let restart = "ask another server, because this one may be cut off; start the missing servers; only if they are lost, stop the others and run `euston snapshot force-new --data-dir DIR` on one";
     if !store.summary.quorum {
         add(
             Failure,
@@ -71,12 +71,21 @@ pub(super) fn check(facts: &Servers, out: &mut Vec<Problem>) -> Cluster {
             "delete objects, and run `euston member alarm disarm`",
         );
     }
+    if let Some(id) = facts.all.iter().find_map(|one| one.local()?.other_cluster) {
+        let message = format!(
+            "servers of the cluster {id:x} still run, and call this one; writes to them do not reach it"
+        );
+        let remedy = format!(
+            "if this cluster replaces that one, `euston member retire {id:x}`; for a rehearsal, use other addresses"
+        );
+        add(Failure, "OldClusterRunning", &message, &remedy);
+    }
     if let Some(images) = &facts.lost_images {
         let remedy = "`euston image push FILE NAME:TAG`, or `euston image delete NAME:TAG`";
         add(
             Failure,
             "ImagesLost",
-            &format!("no server has a complete copy of {images}"),
+            &format!("no server has a complete copy of {images}, so backups fail too"),
             remedy,
         );
     }
@@ -88,6 +97,7 @@ pub(super) fn check(facts: &Servers, out: &mut Vec<Problem>) -> Cluster {
             "add servers with `euston server --join URL --token TOKEN`",
         );
     }
+    check_links(facts, out);
     let mut servers = Vec::new();
     for (index, member) in store.members.iter().enumerate() {
         let (server, data) = (
@@ -115,6 +125,28 @@ pub(super) fn check(facts: &Servers, out: &mut Vec<Problem>) -> Cluster {
         data_log: data_log.map(|group| group.summary),
         servers,
         ..Cluster::default()
+    }
+}
+
+/// Finds running servers that do not reach each other.
+fn check_links(facts: &Servers, out: &mut Vec<Problem>) {
+    let all = &facts.all;
+    let reaches =
+        |from: usize, to: usize| Some(all[from].local()?.store.member(all[to].id)?.is_reachable);
+    let runs = |one| (0..all.len()).any(|from| reaches(from, one) == Some(true));
+    for (a, b) in (0..all.len()).flat_map(|b| (0..b).map(move |a| (a, b))) {
+        if reaches(a, b).max(reaches(b, a)) == Some(false) && runs(a) && runs(b) {
+            let message = format!(
+                "it and {} both run, but do not reach each other",
+                all[b].name
+            );
+            let remedy = "check the routes and firewalls between their peer ports";
+            out.push(
+                all[a]
+                    .subject()
+                    .problem(Failure, "LinkDown", &message, remedy),
+            );
+        }
     }
 }
 
@@ -219,7 +251,7 @@ fn problems_of(store: &Member<'_>, data: Option<&Member<'_>>) -> Vec<(&'static s
         );
     }
     if let Some(images) = server.images().filter(|images| images.missing > 0) {
-        let remedy = "it copies them while the other servers run; if it lasts, read `journalctl -u euston-server`";
+        let remedy = "it copies those that a running server has; if it lasts, read `journalctl -u euston-server`";
         add(
             "images-missing",
             Warning,

@@ -107,12 +107,13 @@ fn remaining<'a>(
 }
 
 fn lost_quorum(group: &Group<'_>, store: &Group<'_>, stopped: &Server) -> Option<String> {
-    // Such a member lives on its reserve, and soon accepts no entries.
+    // Such a member soon accepts no entries. The store notices a full disk only when its own log must grow.
     let is_full = |member: &Member<'_>| {
-        store
-            .members
-            .iter()
-            .any(|one| one.server.id == member.server.id && one.is_full)
+        member.is_full
+            || store
+                .members
+                .iter()
+                .any(|one| one.server.id == member.server.id && one.is_full)
     };
     let left = Vec::from_iter(remaining(group, stopped).filter(|one| !is_full(one)));
     let sees = |from: &Member<'_>, to: &Member<'_>| {

@@ -120,8 +120,14 @@ impl Facts {
     }
 
     fn down(&mut self, server: usize) {
-        self.silent(server).local(1).store.members[server - 1].is_reachable = false;
-        self.data(1).members[server - 1].is_reachable = false;
+        self.silent(server).data(1).members[server - 1].is_reachable = false;
+        (1..=3).for_each(|from| self.cut(from, server));
+    }
+
+    fn cut(&mut self, from: usize, to: usize) {
+        if let Response::Reported(local) = &mut self.servers.all[from - 1].response {
+            local.store.members[to - 1].is_reachable = false;
+        }
     }
 
     fn outdated(&mut self, server: usize) -> &mut Self {
@@ -227,6 +233,9 @@ fn a_server_is_healthy_only_with_both_logs_and_its_images() {
     check(observe, &[
         (|_| {}, "healthy [1, 1]"),
         (|f| f.down(3), "unreachable [0, 0] ServerUnreachable"),
+        (|f| f.cut(2, 3), "healthy [1, 1]"),
+        (|f| { f.cut(2, 3); f.cut(3, 2) }, "healthy [1, 1] LinkDown"),
+        (|f| f.silent(3).cut(1, 3), "unreachable [0, 0] LinkDown ServerUnreachable"),
         (|f| _ = f.silent(3), "unknown [0, 0] ServerUnresponsive"),
         (|f| f.data(3).failure = Some(String::new()), "data-log-down [1, 0] DataLogDown"),
         (|f| f.data(3).is_current = false, "data-log-lagging [1, 0] DataLogLagging"),
@@ -257,6 +266,7 @@ fn a_machine_may_stop_only_if_the_others_are_known_to_have_everything() {
         (|f| f.data(1).failure = Some(String::new()), ""),
         (|f| f.local(2).store.members[2].is_reachable = false, "StoreQuorum"),
         (|f| f.local(1).store.members[2].is_full = true, "StoreQuorum DataLogQuorum"),
+        (|f| f.data(1).members[2].is_full = true, "DataLogQuorum"),
         (|f| f.local(1).store.is_current = false, "Unconfirmed"),
         (|f| f.lack(&[(2, "a"), (3, "b")]), ""),
         (|f| f.lack(&[(2, "a"), (3, "a")]), "LastImageCopy"),

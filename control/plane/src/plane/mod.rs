@@ -130,7 +130,7 @@ impl Plane {
         let data_config = euston_data_log::Config {
             control: config.store.clone(),
             data_dir: config.data_dir.to_owned(),
-            port: config.peer_port,
+            port: config.peer_port.clone(),
         };
         let data = Box::pin(data_log::start(data_config, &api, parts, &working)).await;
         let databases = euston_database_service::routes(&api, data.clone(), node_client.clone());
@@ -152,6 +152,7 @@ impl Plane {
             peers: node_client.clone(),
             data_dir: config.data_dir.to_owned(),
             is_dev,
+            other_cluster: Box::new(move || config.peer_port.as_ref()?.other_cluster()),
             backups: Default::default(),
         });
         let certificates = crate::certificate::Service {

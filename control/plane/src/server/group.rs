@@ -159,6 +159,15 @@ impl Group for StoreGroup {
     }
 
     async fn move_leader(&self, to: GroupId) -> Result<(), GroupError> {
+        if self
+            .store
+            .members()
+            .iter()
+            .any(|one| one.id == to.0 && one.learner)
+        {
+            let why = "that server is still joining, and only a voter can lead";
+            return Err(GroupError::Refused(why.to_owned()));
+        }
         // The leader accepts no write during a transfer, so one that cannot succeed must not start.
         let is_lost = |status: &raft_store::MemberStatus| status.id == to.0 && !status.reachable;
         let reachable = async {

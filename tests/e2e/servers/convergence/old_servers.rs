@@ -95,6 +95,16 @@ async fn a_restore_stops_the_old_servers_only_once_it_has_retired_them() {
     for server in &mut old {
         assert!(server.machine.child.try_wait().unwrap().is_none());
     }
+    let status_warns = async |expect: bool| {
+        until("the status follows the old servers", || async {
+            let text = String::from_utf8(site.euston("s1", &["status"]).stdout).unwrap();
+            (text.contains("OldClusterRunning") == expect)
+                .then_some(())
+                .ok_or(text)
+        })
+        .await;
+    };
+    status_warns(true).await;
     let own = ["member", "retire", restored.said("clusterId")];
     assert_fails(&site.euston("s1", &own), "is the ID of this cluster");
 
@@ -108,6 +118,7 @@ async fn a_restore_stops_the_old_servers_only_once_it_has_retired_them() {
         server.fails(RETIRED).await;
     }
     site.voters("s1", 1).await;
+    status_warns(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
