@@ -26,6 +26,7 @@ mod pods;
 mod reasons;
 mod security;
 mod servers;
+mod shares;
 mod spin;
 mod standby;
 mod telemetry;
