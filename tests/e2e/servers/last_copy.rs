@@ -100,6 +100,31 @@ async fn a_cluster_moves_to_a_server_whose_copies_were_damaged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_learns_of_a_new_server_before_its_periodic_refresh() {
+    let site = Site::new();
+    let first = site.server(1, None, &["--no-agent"]);
+    let _agent = site.agent(1);
+    let nodes: Api<k8s_openapi::api::core::v1::Node> = Api::all(first.client().await);
+    until("the agent has an address", || async {
+        let node = nodes.get("w1").await.map_err(|error| error.to_string())?;
+        node.status
+            .and_then(|status| status.daemon_endpoints)
+            .ok_or(String::new())
+    })
+    .await;
+    let _second = site.server(2, Some(1), &["--no-agent"]);
+    let learned = until("the agent has stored the new server", || async {
+        let list = fs::read_to_string(site.data("w1/pki/servers")).unwrap();
+        list.contains(&format!("{}:", site.address(2)))
+            .then_some(())
+            .ok_or(list)
+    });
+    tokio::time::timeout(std::time::Duration::from_secs(40), learned)
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn force_new_gives_up_a_data_log_only_when_told_to() {
     let site = Site::new();
     let servers = [

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// [`ClusterReport`]; a `POST` to `rotate` below it renews every certificate, and one to `ca/GOAL` returns [`Progress`].
 pub const PATH: &str = "/euston/v1/certificates";
 /// [`Report`], on servers and nodes; also for a `POST` to `sync` or `rotate` below it.
-pub(super) const LOCAL_PATH: &str = "/euston/v1/certificates/local";
+pub(crate) const LOCAL_PATH: &str = "/euston/v1/certificates/local";
 
 /// The certificates that one process uses, in PEM.
 #[derive(Clone, Debug, Serialize, Deserialize)]

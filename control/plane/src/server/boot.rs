@@ -17,6 +17,7 @@ use raft_store::{Start, Store};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
+use super::announce::Announcer;
 use super::config::Config;
 use super::member::{self, Member};
 use super::operations::{self, Operations};
@@ -174,9 +175,13 @@ pub async fn start(
     });
     let (store, data, ending) = (member.store.clone(), plane.data.clone(), plane.ending());
     let (peer_url, client_url) = (format!("https://{peer}"), url);
+    let announcer = Announcer {
+        api: plane.admin(),
+        peers: operations.peers.clone(),
+    };
     parts.spawn("membership", async move {
         tokio::select! {
-            settled = member::settle(store, data, peer_url, client_url) => settled?,
+            settled = member::settle(store, data, peer_url, client_url, announcer) => settled?,
             () = ending.cancelled() => return anyhow::Ok(()),
         }
         ending.cancelled().await;

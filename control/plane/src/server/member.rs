@@ -12,6 +12,7 @@ use raft_store::{Error, Start, Store};
 use raft_store_peer::{Caller, PeerConfig, PeerNetwork, PeerTls, SharedPort};
 use tokio::runtime::{Builder, Runtime};
 
+use super::announce::Announcer;
 use super::config::TuneStore;
 use crate::plane::{Pki, SERVERS};
 
@@ -136,7 +137,7 @@ fn is_a_server(caller: &Caller<'_>) -> Result<(), String> {
     }
 }
 
-/// Publishes this member's URLs to the group, and retries its promotion until it is a voter.
+/// Publishes this member's URLs to the group and the agents, and retries its promotion until it is a voter.
 ///
 /// # Errors
 /// When the store has stopped, or this member has been removed from the group.
@@ -145,10 +146,16 @@ pub(crate) async fn settle(
     data: Service,
     peer_url: String,
     client_url: String,
+    announcer: Announcer,
 ) -> anyhow::Result<()> {
     let id = store.status().member_id;
+    let members = store.members();
+    let is_known = |one: &raft_store::Member| {
+        one.id == id && !one.learner && one.client_urls == [client_url.as_str()]
+    };
+    let mut announcer = (members.len() > 1 && !members.iter().any(is_known)).then_some(announcer);
     loop {
-        match try_settle(&store, &data, id, &peer_url, &client_url).await {
+        match try_settle(&store, &data, id, &peer_url, &client_url, &mut announcer).await {
             Ok(()) => return Ok(()),
             Err(error @ (Error::Stopped { .. } | Error::MemberNotFound { .. })) => {
                 return Err(error).context("cannot become a member of the cluster");
@@ -165,6 +172,7 @@ async fn try_settle(
     id: u64,
     peer_url: &str,
     client_url: &str,
+    announcer: &mut Option<Announcer>,
 ) -> Result<(), Error> {
     store.read_index().await?;
     let me = store.members().into_iter().find(|member| member.id == id);
@@ -174,6 +182,10 @@ async fn try_settle(
     }
     if me.client_urls != [client_url] || me.name.is_empty() {
         store.publish(vec![client_url.to_owned()]).await?;
+    }
+    // Before the promotion, which allows other servers to stop.
+    if let Some(announcer) = announcer.take() {
+        announcer.announce().await;
     }
     if me.learner {
         if !data.has_joined(id) {

@@ -1,5 +1,6 @@
 //! A member of a cluster's control plane, with a node of its own.
 
+mod announce;
 mod boot;
 mod code;
 mod config;

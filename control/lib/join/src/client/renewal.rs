@@ -22,8 +22,7 @@ use crate::wire::{
     TRUST_PATH, TrustResponse,
 };
 
-/// How often the servers and the CAs are fetched. New servers join while the others still serve, and a CA rotation
-/// wakes the node, so that a minute is early enough.
+/// How often the servers and the CAs are fetched. A new server and a CA rotation wake the node, so a minute is early enough.
 const REFRESH: Duration = Duration::from_secs(60);
 /// How often the certificate is compared with the wall clock. Timers do not notice a suspend or a clock that was set.
 const CLOCK_CHECK: Duration = Duration::from_secs(5);
@@ -163,6 +162,7 @@ impl Task {
         let given = self.join.as_ref().map_or(&[][..], |join| &join.servers);
         if let Err(why) = follow_servers(&self.renewal, given).await {
             tracing::debug!(%why, "cannot list the servers");
+            is_current = false;
         }
         is_followed && is_current && !self.is_due(issuers.as_deref())
     }
