@@ -59,7 +59,7 @@ class Health:
     def failures(self) -> list[str]:
         """Those that `euston status` reports, except the ones that the run causes all the time."""
         return [
-            f"{problem['reason']}: {problem['message']}"
+            f"{problem['kind']} {problem['name']}: {problem['reason']}: {problem['message']}"
             for problem in self._status()["problems"]
             if problem["severity"] == "failure"
             and problem["reason"] != "Unsupported"

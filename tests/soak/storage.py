@@ -118,7 +118,7 @@ class StorageFaults:
             # Again, because the server frees space.
             fill(filler)
             time.sleep(1)
-        if not any(victim.name in failure for failure in self.health.failures()):
+        if not any(failure.startswith(f"Server {victim.name}:") for failure in self.health.failures()):
             raise Failure(f"the status does not report the full disk of {victim.name}")
         if self.health.objection(other) is None:
             self.health.stop(other, signal.SIGKILL)
