@@ -15,7 +15,6 @@
 //! | [`machine`] | Identity and CPU usage of the machine |
 //! | [`process`] | Settings and usage of this process and its threads |
 //! | [`resources`] | Memory and CPU capacity, within cgroup limits |
-//! | [`time_slice`] | How soon a waking thread gets a CPU |
 
 pub mod activity;
 pub mod clock;
@@ -28,7 +27,6 @@ pub mod machine;
 pub mod process;
 mod procfs;
 pub mod resources;
-pub mod time_slice;
 
 /// Selects an implementation where both compile on every system.
 const LINUX: bool = cfg!(target_os = "linux");

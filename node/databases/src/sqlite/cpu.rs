@@ -2,7 +2,7 @@
 
 use super::turns::{self, TURNS};
 use crate::{Charge, Limits};
-use euston_platform::{clock, process, time_slice};
+use euston_platform::{clock, process};
 use euston_shares::Permit;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -56,7 +56,6 @@ impl Throttle {
         if (self.charged..total).contains(&self.low_priority_at) {
             // The CPU limit applies even if this has no effect.
             process::set_thread_niceness(NICENESS);
-            time_slice::set(Duration::ZERO);
         }
         self.charged = total;
     }

@@ -10,7 +10,7 @@ use crate::error::SandboxError;
 use euston_shares::Pool;
 use std::cell::Cell;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// Threads for file calls of guests, and for compiling. Calls beyond that wait for a thread.
@@ -24,8 +24,6 @@ const GLOBAL_QUEUE_INTERVAL: u32 = 3;
 /// The nice value of the low-priority threads. At 10, other threads get nine times the
 /// weight on a saturated machine, and these still make progress.
 const NICENESS: i32 = 10;
-/// That of the request threads. It is below the kernel's default, so that a request preempts computations.
-const TIME_SLICE: Duration = Duration::from_micros(300);
 
 thread_local! {
     static IS_REQUEST_THREAD: Cell<bool> = const { Cell::new(false) };
@@ -86,13 +84,9 @@ impl Threads {
                 .build()
                 .map_err(|source| SandboxError::Threads { source })
         };
-        let requests = start("wasm-guest", || {
-            IS_REQUEST_THREAD.set(true);
-            euston_platform::time_slice::set(TIME_SLICE);
-        })?;
+        let requests = start("wasm-guest", || IS_REQUEST_THREAD.set(true))?;
         let low_priority = start("wasm-compute", || {
             euston_platform::process::set_thread_niceness(NICENESS);
-            euston_platform::time_slice::set(Duration::ZERO);
         })?;
         let rounds = Arc::new(Rounds::new(workers));
         let driver = Arc::clone(&rounds);

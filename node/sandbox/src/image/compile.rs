@@ -11,10 +11,8 @@ use crate::error::{ImageError, wasmtime_chain};
 use crate::image::compiler::Compiler;
 use crate::image::cost::CompileCost;
 use euston_platform::process::set_thread_niceness;
-use euston_platform::time_slice;
 use euston_shares::{Permit, Pool, Tenant};
 use std::io::{Cursor, Read};
-use std::time::Duration;
 use wasmtime::Engine;
 
 /// Cheap images that are compiled concurrently. They never wait behind expensive ones.
@@ -140,7 +138,6 @@ fn apart<T: Send>(job: &Job<'_>, work: impl FnOnce() -> T + Send) -> T {
     let threads = rayon::ThreadPoolBuilder::new()
         .thread_name(|_| "wasm-compile".to_owned())
         .start_handler(move |_| {
-            time_slice::set(Duration::ZERO);
             if gives_way {
                 set_thread_niceness(NICENESS);
             }

@@ -3,13 +3,12 @@
 use super::{Bounds, Request, write_numbers};
 use crate::engine;
 use crate::image::compile::{NICENESS, Tier, precompile};
-use euston_platform::{confinement, descriptors, process, time_slice};
+use euston_platform::{confinement, descriptors, process};
 use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
-use std::time::Duration;
 
 /// Compiles one image for the process that started this one as its [`Compiler`](super::Compiler). A program must do so before
 /// anything else: before it has threads, and before it opens files.
@@ -80,7 +79,6 @@ fn confine() -> io::Result<()> {
 fn limit_resources(bounds: Bounds) -> io::Result<()> {
     process::set_name(c"euston-compile");
     process::maximize_oom_score();
-    time_slice::set(Duration::ZERO);
     limit(Resource::Cpu, bounds.cpu_seconds)?;
     if process::HAS_MEMORY_LIMIT {
         // Counts writable memory, not address space that is only reserved.
