@@ -146,6 +146,10 @@ fn health(member: &Member, servers: &[Server]) -> Option<String> {
         member.status.health.as_deref(),
         health_of(servers, member.id),
     ) {
+        // The report is later than the list, or has the leader's view, and must not contradict `reachable`.
+        (Some("healthy"), Some(server)) if server.health == "unreachable" => {
+            Some("unknown".to_owned())
+        }
         (None | Some("healthy"), Some(server)) => Some(server.health.clone()),
         _ => member.status.health.clone(),
     }
