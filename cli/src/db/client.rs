@@ -7,14 +7,14 @@ use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use euston_backup::volume_transfer::Chunks;
 use euston_client::errors;
-use euston_data::Name;
 use euston_data::execute::{self, MESSAGE_BYTES_MAX};
-use euston_database_service::protocol::{Availability, DATABASES};
+use euston_data::{Kind, Name};
+use euston_database_service::protocol::{Availability, BLOB_ARCHIVE, DATABASES};
 use euston_machine::text_file;
 use euston_management::Reply;
 use futures::StreamExt;
 use http::Method;
-use http::header::CONTENT_LENGTH;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
@@ -26,7 +26,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const CHUNK_BYTES: usize = 256 << 10;
 /// A node's response, with room for the server's line breaks.
 const REPLY_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (1 << 20);
-const OLD_SERVER: &str = "the server runs a version of Euston without replicated data";
+pub(super) const OLD_SERVER: &str = "the server runs a version of Euston without replicated data";
 
 /// Why the cluster does not offer replicated data; `None` if it does.
 ///
@@ -45,21 +45,37 @@ pub(crate) async fn why_disabled(client: &kube::Client) -> anyhow::Result<Option
     }
 }
 
-/// Runs scripts as one transaction. With `create`, the database need not exist.
+/// Runs scripts, each given as its origin and its SQL, as one transaction. With `create`, the database need not exist.
 ///
 /// # Errors
-/// With SQLite's message if a statement fails.
+/// With the origin, the line and SQLite's message if a statement fails.
 pub(crate) async fn execute(
     client: &kube::Client,
     name: &Name,
-    scripts: Vec<String>,
+    scripts: Vec<(String, String)>,
     create: bool,
 ) -> anyhow::Result<execute::Response> {
+    let (origins, scripts): (Vec<_>, _) = scripts.into_iter().unzip();
     let body = serde_json::to_vec(&execute::Request { scripts })?;
     ensure!(body.len() <= MESSAGE_BYTES_MAX, too_large());
     let body = futures::stream::iter([Ok(Bytes::from(body))]).boxed();
     let path = format!("{DATABASES}/{name}/execute?create={create}");
-    change(client, (Method::POST, &path), body).await
+    let result = change(client, (Method::POST, &path), body).await;
+    result.map_err(|error| {
+        with_origin(&error.to_string(), &origins).map_or(error, anyhow::Error::msg)
+    })
+}
+
+/// Replaces the number of the script in a node's message.
+fn with_origin(message: &str, origins: &[String]) -> Option<String> {
+    let (number, rest) = message.strip_prefix("script ")?.split_once(", ")?;
+    let origin = origins.get(number.parse::<usize>().ok()?.checked_sub(1)?)?;
+    let separator = if origin.is_empty() { "" } else { ", " };
+    let hint = match rest.contains("table sqlite_master may not be modified") {
+        true => " (`euston db import` loads a dump with virtual tables)",
+        false => "",
+    };
+    Some(format!("{origin}{separator}{rest}{hint}"))
 }
 
 /// Reads a script from a file.
@@ -84,30 +100,42 @@ fn too_large() -> String {
 pub(super) async fn import(
     client: &kube::Client,
     name: &Name,
-    path: &Path,
+    (kind, path): (Kind, &Path),
     replace: bool,
 ) -> anyhow::Result<u64> {
     let file = tokio::fs::File::open(path).await?;
     let size = file.metadata().await?.len();
     let body = ReaderStream::with_capacity(file, CHUNK_BYTES).boxed();
-    let path = format!("{DATABASES}/{name}/file?size={size}&replace={replace}");
+    // Earlier releases reject the parameter.
+    let blobs = if kind == Kind::Blobs {
+        "&blobs=true"
+    } else {
+        ""
+    };
+    let path = format!("{DATABASES}/{name}/file?size={size}&replace={replace}{blobs}");
     change::<()>(client, (Method::PUT, &path), body).await?;
     Ok(size)
 }
 
-/// Writes the database to `file`, and returns its size.
+/// Writes the database to `file`, and returns its kind and size. The caller checks that a blob store's archive is whole.
 pub(super) async fn export(
     client: &kube::Client,
     name: &Name,
     file: &mut tokio::fs::File,
-) -> anyhow::Result<u64> {
+) -> anyhow::Result<(Kind, u64)> {
     let path = format!("{DATABASES}/{name}/file");
     let send = || streaming::exchange(client, (Method::GET, &path), None, STALL_TIMEOUT);
     let (headers, mut chunks) = send().await?.context(OLD_SERVER)?;
     let size = headers
         .get(CONTENT_LENGTH)
         .and_then(|size| size.to_str().ok()?.parse().ok());
-    let size: u64 = size.context("the response has no length")?;
+    let (kind, size) = match headers.get(CONTENT_TYPE) {
+        Some(media) if media == BLOB_ARCHIVE => (Kind::Blobs, None),
+        _ => (
+            Kind::SQLite,
+            Some(size.context("the response has no length")?),
+        ),
+    };
     let mut received = 0;
     let interrupted = "the export was interrupted; the server's log may have the cause";
     while let Some(chunk) = streaming::next(&mut chunks, STALL_TIMEOUT)
@@ -122,13 +150,14 @@ pub(super) async fn export(
         received += chunk.len() as u64;
         file.write_all(&chunk).await?;
     }
+    let size = size.unwrap_or(received);
     ensure!(received == size, "{received} of {size} bytes arrived");
     file.flush().await?;
     file.sync_all().await?;
-    Ok(size)
+    Ok((kind, size))
 }
 
-async fn change<T: DeserializeOwned>(
+pub(super) async fn change<T: DeserializeOwned>(
     client: &kube::Client,
     request: (Method, &str),
     body: Chunks,

@@ -16,7 +16,7 @@ const MAGIC: &[u8; 16] = b"SQLite format 3\0";
 const SUFFIXES: [&str; 3] = ["", "-wal", "-journal"];
 
 /// Copies `source` into `directory` as one self-contained file that passes SQLite's integrity check. The original is not opened
-/// with SQLite, which would change it.
+/// with SQLite, which would change it. Any other file is run as a dump.
 pub(super) fn checked_copy(source: &Path, directory: &Path) -> anyhow::Result<PathBuf> {
     // The journals are beside the target of a link.
     let source = fs::canonicalize(source)?;
@@ -25,8 +25,12 @@ pub(super) fn checked_copy(source: &Path, directory: &Path) -> anyhow::Result<Pa
     File::open(&source)?
         .take(MAGIC.len() as u64)
         .read_to_end(&mut start)?;
-    ensure!(start == MAGIC, "it is not a SQLite database");
     let copy = directory.join("import.db");
+    if start != MAGIC {
+        super::dump::build(&source, &copy)
+            .context("it is not a SQLite database, and fails as a dump")?;
+        return Ok(copy);
+    }
     let stamps = || {
         SUFFIXES.map(|suffix| {
             let meta = with_suffix(&source, suffix).metadata().ok()?;
@@ -112,7 +116,7 @@ mod tests {
         overwritten[4 * 4096..5 * 4096].fill(0xff);
         for (content, why) in [
             (&b""[..], "not a SQLite database"),
-            (b"CREATE TABLE t (a); -- a script", "not a SQLite database"),
+            (b"id,name\n1,oat\n", "not a SQLite database"),
             (&whole[..whole.len() - 4096], "damaged"),
             (&whole[..whole.len() - 1], "damaged"),
             (&overwritten, "damaged"),

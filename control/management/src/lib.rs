@@ -68,6 +68,29 @@ pub fn stream_reply<T: Serialize + Send + 'static>(
     ([(CONTENT_TYPE, "application/json")], body).into_response()
 }
 
+/// As [`stream_reply`], but drops the operation if the client leaves.
+///
+/// The response to a short operation begins only with its result, because a stopping server waits for requests until their
+/// response begins.
+pub async fn interruptible_reply<T: Serialize + Send + 'static>(
+    caller: Caller,
+    operation: BoxFuture<'static, anyhow::Result<T>>,
+) -> Response {
+    let (client, has_left) = tokio::sync::oneshot::channel::<()>();
+    let operation = async {
+        tokio::select! {
+            result = operation => result,
+            _ = has_left => Err(anyhow::anyhow!("the client has left")),
+        }
+    };
+    let (head, body) = stream_reply(caller, Box::pin(operation)).into_parts();
+    let mut chunks = body.into_data_stream().inspect(move |_| {
+        let _held = &client;
+    });
+    let first = futures::stream::iter(chunks.next().await);
+    Response::from_parts(head, Body::from_stream(first.chain(chunks)))
+}
+
 /// Passes on another server's [`Reply`]. The audit event shows its result.
 pub fn relay_reply(caller: Caller, response: Response) -> Response {
     const DONE: &[u8] = br#"{"done""#;

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 /// The subdirectory for a pod's volumes. No container can have this name.
 pub(crate) const VOLUMES: &str = "volumes~";
+/// Beside [`database_cache`]: the copies that a process leaves to the next.
+pub(crate) const CLOSED_COPIES: &str = "closed";
 
 /// The directory for copies of the replicated databases that the node owns. During a handover, two processes have some.
 pub(crate) fn database_cache(data_dir: &Path) -> PathBuf {

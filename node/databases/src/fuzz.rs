@@ -67,6 +67,17 @@ pub fn mqtt_packets(data: &[u8]) {
     assert!(bytes.sum::<usize>() <= data.len());
 }
 
+/// Splitting a script loses no token, and the description of an error is short.
+pub fn sql_script(data: &[u8]) {
+    use euston_sql::{statements, tokens};
+    let (script, is_kept) = (String::from_utf8_lossy(data), |token: &&str| *token != ";");
+    let split = statements(&script).flat_map(|statement| tokens(statement.text));
+    assert!(split.filter(is_kept).eq(tokens(&script).filter(is_kept)));
+    if let Some(last) = statements(&script).last() {
+        assert!(last.describe((&script, 1), &script, data.len()).len() < 2000);
+    }
+}
+
 fn receive_recording(data: &[u8]) -> Vec<mqtt::Message> {
     let mut received = Vec::new();
     let receive = async {
@@ -139,6 +150,7 @@ mod tests {
         ("mysql_responses", mysql_responses),
         ("mqtt_packets", mqtt_packets),
         ("libsql_response", libsql_response),
+        ("sql_script", sql_script),
     ];
 
     /// CONNACK, a message before the SUBACK, one at QoS 2 with its PUBREL, and one at QoS 1.
@@ -204,6 +216,7 @@ mod tests {
                 .concat(),
             ),
             ("mysql_responses", mysql_recording(&[1])),
+            ("sql_script", "/**/;CREATE TRIGGER 'é;'[a];END;--\nb".into()),
             ("mqtt_packets", MQTT_RECORDING.into()),
             (
                 "libsql_response",

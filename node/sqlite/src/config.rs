@@ -48,7 +48,8 @@ pub struct Config {
     pub in_use_timeout: Duration,
     /// A database is released after this time without a call, or with calls from only one other node. Each MiB adds a tenth.
     pub idle_timeout: Duration,
-    /// An owner that is silent for this long is replaced. A caller that is silent for twice as long loses its transactions.
+    /// An owner that is silent for this long is replaced, unless it still renews its lease.
+    /// A caller that is silent for twice as long loses its transactions.
     pub silence_timeout: Duration,
     /// How long calls to the servers are repeated after transient errors.
     pub retry_timeout: Duration,

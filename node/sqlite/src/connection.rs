@@ -12,12 +12,17 @@ use euston_databases::{Error, Limits};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-/// Attempts of one call. Each follows a change of the owner.
-const ATTEMPTS_MAX: u32 = 10;
+/// A call fails after this many attempts and this time. A reloading owner releases its databases within it.
+const ATTEMPTS_MIN: u32 = 10;
+const REPEAT_FOR: Duration = Duration::from_secs(15);
+/// A call fails once it could not reach the same owner this often. After the first time, the servers may still have received
+/// the last commit of an owner that has died.
+const UNREACHABLE_MAX: u32 = 2;
 /// The pause before the third attempt. It doubles with each further one.
 const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 const TRANSACTION_LOST: &str = "the transaction was rolled back, because it was idle or interrupted, or the database's owner changed";
 const TEMPORARY_LOST: &str = "the connection's temporary tables or attached databases were lost, because a call was interrupted or the database's owner changed: open a new connection";
@@ -37,6 +42,14 @@ pub(crate) struct Connection {
 struct Current {
     state: State,
     session: Option<Session>,
+}
+
+/// How a call's attempts on one owner have failed.
+#[derive(Default)]
+struct Misses {
+    epoch: u64,
+    unreachable: u32,
+    was_misdirected: bool,
 }
 
 enum Session {
@@ -63,7 +76,11 @@ impl Connection {
 
     pub(crate) async fn run(&self, work: Work) -> Result<Rows, Error> {
         let (work, mut current) = (Arc::new(work), self.current.lock().await);
-        for attempt in 0..ATTEMPTS_MAX {
+        let (began, mut misses) = (Instant::now(), Misses::default());
+        for attempt in 0.. {
+            if attempt >= ATTEMPTS_MIN && began.elapsed() >= REPEAT_FOR {
+                break;
+            }
             let (session, state) = (current.session.take(), &mut current.state);
             if session.is_none() && state.has_temporary {
                 return Err(Error::Connection(TEMPORARY_LOST.into()));
@@ -72,9 +89,9 @@ impl Connection {
                 return self.end_lost_transaction(&work, state);
             }
             if attempt > 1 {
-                sleep(euston_retry::exponential(PAUSE, Duration::MAX, attempt - 2)).await;
+                sleep(euston_retry::exponential(PAUSE, PAUSE_MAX, attempt - 2)).await;
             }
-            match self.attempt(&work, state, session).await {
+            match self.attempt(&work, state, session, &mut misses).await {
                 Ok(response) => {
                     *self.counters.lock() = response.state.counters;
                     (current.state, current.session) = (response.state, response.session);
@@ -111,6 +128,7 @@ impl Connection {
         work: &Arc<Work>,
         state: &State,
         session: Option<Session>,
+        misses: &mut Misses,
     ) -> Result<Response<Session>, Failure> {
         let (owned, pinned) = match session {
             Some(Session::Local(local)) => {
@@ -119,7 +137,9 @@ impl Connection {
             }
             Some(Session::Remote(session, owner)) => {
                 let link = session.link.clone();
-                return self.forward(link, owner, Some(session), work, state).await;
+                return self
+                    .forward(link, owner, Some(session), work, state, misses)
+                    .await;
             }
             None => match self
                 .routes
@@ -130,7 +150,7 @@ impl Connection {
                 Route::Local(owned) => (owned, None),
                 Route::Remote(owner) => {
                     let link = self.links.get(&owner.address);
-                    return self.forward(link, owner, None, work, state).await;
+                    return self.forward(link, owner, None, work, state, misses).await;
                 }
             },
         };
@@ -145,7 +165,21 @@ impl Connection {
         session: Option<RemoteSession>,
         work: &Work,
         state: &State,
+        misses: &mut Misses,
     ) -> Result<Response<Session>, Failure> {
+        if misses.epoch != owner.epoch {
+            *misses = Misses {
+                epoch: owner.epoch,
+                ..Misses::default()
+            };
+        }
+        if misses.unreachable >= UNREACHABLE_MAX {
+            let (node, address) = (&owner.node, &owner.address);
+            self.links.note_unreachable(node);
+            return Err(Failure::Failed(Error::Connection(format!(
+                "the database is in use on the node {node}, which this node cannot reach at {address}; the call had no effect"
+            ))));
+        }
         // The owner's CPU time for earlier calls has been charged.
         while let Some(pause) = self.limits.pause() {
             sleep(pause).await;
@@ -158,7 +192,13 @@ impl Connection {
         }
         self.routes.metrics.remote_calls.inc();
         let failure = match link.call(call, session).await {
-            Ok((reply, _)) if reply.is_misdirected => Failure::Repeat,
+            Ok((reply, _)) if reply.is_misdirected => {
+                // After a reload, the link may still lead to the node's former process.
+                if std::mem::replace(&mut misses.was_misdirected, true) {
+                    self.links.retire(&link);
+                }
+                Failure::Repeat
+            }
             Ok((reply, session)) => {
                 let session = session.map(|session| Session::Remote(session, owner));
                 return reply.into_response(session, &self.limits);
@@ -170,7 +210,10 @@ impl Connection {
                 let node = &owner.node;
                 Failure::uncertain(format_args!("the database's owner {node} failed: {why}"))
             }
-            Err(LinkError::Unreachable | LinkError::Broken(_)) => Failure::Repeat,
+            Err(LinkError::Unreachable | LinkError::Broken(_)) => {
+                misses.unreachable += 1;
+                Failure::Repeat
+            }
         };
         self.routes.replace(&self.name, &owner);
         Err(failure)

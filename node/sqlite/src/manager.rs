@@ -4,6 +4,7 @@ use crate::budget::Budget;
 use crate::config::{Config, Wire};
 use crate::connection::Connection;
 use crate::metrics::Metrics;
+use crate::owner::on_disk;
 use crate::remote::client::Links;
 use crate::routes::Routes;
 use crate::serve::Server;
@@ -14,8 +15,13 @@ use euston_databases::{Error, Limits};
 use futures::future::BoxFuture;
 use prometheus::proto::MetricFamily;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio_util::sync::DropGuard;
+
+/// Copies of an earlier process that are not used within this time are removed. An open copy is released no later.
+const CLOSED_COPY_LIFETIME: Duration = Duration::from_secs(600);
 
 /// The replicated SQLite databases of one node. Clones share them.
 #[derive(Clone)]
@@ -47,6 +53,29 @@ impl Manager {
             routes,
         };
         Ok((manager, guard))
+    }
+
+    /// Makes [`Self::stop`] leave its copies in `directory`, and uses current ones from there. It must be on the disk of
+    /// [`Config::directory`].
+    #[doc(hidden)]
+    pub fn keep_copies_in(&self, directory: PathBuf) {
+        let directory = self.routes.closed_copies.get_or_init(|| directory).clone();
+        let expire = async {
+            tokio::time::sleep(CLOSED_COPY_LIFETIME).await;
+            on_disk(|| std::fs::remove_dir_all(directory)).await
+        };
+        tokio::spawn(
+            self.routes
+                .aborted
+                .clone()
+                .run_until_cancelled_owned(expire),
+        );
+    }
+
+    /// The running nodes whose databases this one has recently failed to reach.
+    #[doc(hidden)]
+    pub fn unreachable_owners(&self) -> Vec<String> {
+        self.links.unreachable()
     }
 
     /// The servers.

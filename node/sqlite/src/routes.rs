@@ -5,18 +5,19 @@
 
 use crate::config::Config;
 use crate::metrics::Metrics;
-use crate::owner::{Grant, Owned, Replicator, on_disk};
+use crate::owner::{ClosedCopy, Grant, Owned, Replicator, on_disk};
 use crate::retry::Servers;
-use euston_data::Name;
-use euston_data::log::{Acquire, Call, Owner, Release, TAKEOVER_WAIT};
+use euston_data::log::{Acquire, Call, Owner, Release, Reply, TAKEOVER_WAIT};
+use euston_data::{Name, execute};
 use euston_databases::Error;
 use euston_databases::sqlite::replica::{Cause, SessionPool};
 use euston_platform::clock;
 use euston_shares::{Permit, Pool, Tenant};
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -62,6 +63,8 @@ pub(crate) struct Routes {
     stopping: CancellationToken,
     /// Ends all tasks at once.
     pub(crate) aborted: CancellationToken,
+    /// The directory for each [`ClosedCopy`].
+    pub(crate) closed_copies: OnceLock<PathBuf>,
     entries: Mutex<HashMap<Name, Entry>>,
     pool: Arc<SessionPool>,
     /// A permit for each owned database.
@@ -84,6 +87,7 @@ impl Routes {
             metrics,
             stopping: CancellationToken::new(),
             aborted: CancellationToken::new(),
+            closed_copies: OnceLock::new(),
             entries: Mutex::default(),
             pool: Arc::default(),
             copies: AtomicU64::new(0),
@@ -119,7 +123,7 @@ impl Routes {
         }
     }
 
-    /// Takes a database from an owner that does not serve it, unless it has another one by now.
+    /// Takes a database from an owner that does not serve it, unless it has another one by now or the owner still uses it.
     pub(crate) fn replace(self: &Arc<Self>, name: &Name, owner: &Arc<Owner>) {
         let mut entries = self.entries.lock();
         if leads_to(entries.get(name), owner) {
@@ -181,23 +185,33 @@ impl Routes {
             true => Err(stopping()),
             false => servers.call(acquire).await.map_err(Cause::from),
         };
-        let (progress, ended) =
-            match reply.map(|reply| (reply.ownership, reply.owner, reply.bytes_max)) {
-                Ok((Some(ownership), _, bytes_max)) => {
-                    let grant = Grant {
-                        ownership,
-                        bytes_max,
-                        sent_at,
-                    };
-                    self.own(&servers, &grant, progress).await
-                }
-                Ok((None, Some(owner), _)) => return self.forward(&name, owner, progress).await,
-                Ok(_) => (
-                    progress,
-                    Err(Cause::Failed("the servers named no owner".into())),
-                ),
-                Err(cause) => (progress, Err(cause)),
-            };
+        let (progress, ended) = match reply {
+            Ok(Reply {
+                ownership: Some(ownership),
+                data: file,
+                bytes_max,
+                ..
+            }) => {
+                let grant = Grant {
+                    ownership,
+                    file,
+                    bytes_max,
+                    sent_at,
+                };
+                // The servers reply at once if the former owner has released the database.
+                let has_waited =
+                    take_from_epoch != 0 && clock::since_boot() >= sent_at + TAKEOVER_WAIT;
+                self.own(&servers, (&grant, has_waited), progress).await
+            }
+            Ok(Reply {
+                owner: Some(owner), ..
+            }) => return self.forward(&name, owner, progress).await,
+            Ok(_) => (
+                progress,
+                Err(Cause::Failed("the servers named no owner".into())),
+            ),
+            Err(cause) => (progress, Err(cause)),
+        };
         self.entries.lock().remove(&name);
         if let Err(cause) = ended {
             progress.send_replace(Some(failure(cause)));
@@ -221,31 +235,51 @@ impl Routes {
     async fn own(
         &self,
         servers: &Servers,
-        grant: &Grant,
+        (grant, has_waited): (&Grant, bool),
         mut progress: Progress,
     ) -> (Progress, Result<(), Cause>) {
         let name = &servers.name;
         let mut lease_ends = Instant::now();
         if grant.ownership.must_wait {
             lease_ends += TAKEOVER_WAIT;
+        }
+        if grant.ownership.must_wait || has_waited {
             self.metrics.takeovers.inc();
             tracing::info!(database = %name, epoch = grant.ownership.epoch, "taking over a database");
         }
         let number = self.copies.fetch_add(1, Ordering::Relaxed);
         let directory = self.config.directory.join(number.to_string());
+        let closed = self
+            .closed_copies
+            .get()
+            .and_then(|all| ClosedCopy::of(all, grant));
+        let places = (directory.clone(), closed.clone());
         let start = async {
             self.evict_for(grant.ownership.size);
             let room = self.make_room(&Tenant::namespace(name.namespace())).await?;
-            let started = Replicator::start(servers, grant, directory.clone(), self.pool.clone());
+            let started = Replicator::start(servers, grant, places, self.pool.clone());
             Ok((room, started.await?))
         };
-        let started = self.stopping.run_until_cancelled(start).await;
-        if grant.ownership.must_wait {
-            sleep_until(lease_ends).await;
-        }
+        let ready = async {
+            let started = self.stopping.run_until_cancelled(start).await;
+            if grant.ownership.must_wait {
+                sleep_until(lease_ends).await;
+            }
+            started
+        };
+        let started = tokio::select! {
+            started = Box::pin(ready) => started,
+            never = grant.hold(servers) => match never {},
+        };
         let ended = match started.unwrap_or_else(|| Err(stopping())) {
             Ok((_room, replicator)) => {
+                let owned = replicator.owned.clone();
                 progress = self.serve(name, replicator, progress).await;
+                if let Some(copy) = closed.filter(|_| self.stopping.is_cancelled())
+                    && let Err(error) = copy.keep(owned).await
+                {
+                    tracing::info!(database = %name, %error, "discarding the node's copy of a database");
+                }
                 Ok(())
             }
             // Callers ask for the new owner.
@@ -285,7 +319,7 @@ impl Routes {
         };
         self.metrics.owned.inc();
         tokio::select! {
-            () = replicator.run(&self.metrics.commits) => {}
+            () = replicator.run(self.config.idle_timeout, &self.metrics.commits) => {}
             () = release => {}
         }
         self.metrics.owned.dec();
@@ -368,7 +402,7 @@ fn leads_to(entry: Option<&Entry>, owner: &Arc<Owner>) -> bool {
 }
 
 fn stopping() -> Cause {
-    Cause::Failed("the node is stopping".into())
+    Cause::Failed(execute::STOPPING.into())
 }
 
 fn failure(cause: Cause) -> Error {

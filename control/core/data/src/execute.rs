@@ -8,6 +8,9 @@ use crate::Name;
 pub const ROUTE: &str = "/databases/{namespace}/{name}/execute";
 /// The largest request, and the largest response.
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
+/// The message of a node that stops or reloads. The request had no effect, and may be sent again.
+#[doc(hidden)]
+pub const STOPPING: &str = "the node is stopping";
 
 /// The path of [`ROUTE`] for a database.
 pub fn path(name: &Name) -> String {
@@ -23,7 +26,7 @@ pub struct Request {
 }
 
 /// The result of the last statement. A failure is instead a status of 400 or above, with a message in plain text; 422 if
-/// SQLite rejected a statement.
+/// SQLite rejected a statement. The message for one statement begins with `script N, line L: `, both counted from 1.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Response {
     /// The names of the columns.

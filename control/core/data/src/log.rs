@@ -8,6 +8,9 @@
 //! for [`READ_LEASE`], counted from *before it was sent*. If the former owner did not [`Release`] the database, the next one
 //! serves nothing for [`TAKEOVER_WAIT`], counted from *after the reply arrived*, and must not release it during that time.
 //!
+//! Before the servers take a database from another node, they wait for [`TAKEOVER_WAIT`] themselves. An owner that commits or
+//! confirms meanwhile keeps it; otherwise the next one need not wait again.
+//!
 //! # Retries
 //! Every call may be repeated after a transient error. A repeated [`Commit`] or [`PutObject`] with an upload takes effect
 //! once. A delayed copy of another blob write may take effect again.
@@ -78,7 +81,8 @@ pub struct Request {
 /// if it does not exist. The others are authorized by their token.
 #[derive(Clone, PartialEq, Oneof)]
 pub enum Call {
-    /// Replies with `ownership` or `owner`.
+    /// Replies with `ownership` or `owner`. With `ownership`, `data` is empty or identifies the file: two replies with the same
+    /// `data` and [`Ownership::version`] describe the same content.
     #[prost(message, tag = "3")]
     Acquire(Acquire),
     /// Replies with `data`.
@@ -137,7 +141,7 @@ pub struct Acquire {
     /// Where other nodes reach the caller.
     #[prost(string, tag = "1")]
     pub address: String,
-    /// Takes the database from its owner if that still has this epoch. 0 takes it from none.
+    /// Takes the database from its owner if that still has this epoch and does not renew its lease. 0 takes it from none.
     #[prost(uint64, tag = "2")]
     pub take_from_epoch: u64,
 }

@@ -25,13 +25,31 @@ const EXECUTE_TIMEOUT: Duration = Duration::from_secs(600);
 const ATTEMPTS_MAX: usize = 4;
 /// Pods that are read to find a node of the application. Any other node is only slower.
 const PODS_MAX: u32 = 500;
+/// How often, and after what pause, a request is sent again while its node stops or reloads.
+const REPEATS_MAX: usize = 50;
+const REPEAT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Runs an encoded [`execute::Request`], and creates the database if there is none.
 pub(crate) async fn execute(
-    (service, client, peers): (&Service, &kube::Client, &HttpsClient),
+    cluster: (&Service, &kube::Client, &HttpsClient),
     name: &Name,
     request: Bytes,
 ) -> anyhow::Result<execute::Response> {
+    for _ in 0..REPEATS_MAX {
+        if let Some(response) = attempt(cluster, name, &request).await? {
+            return Ok(response);
+        }
+        tokio::time::sleep(REPEAT_PAUSE).await;
+    }
+    bail!("{}; the statements had no effect", execute::STOPPING)
+}
+
+/// `None` if the node is stopping.
+async fn attempt(
+    (service, client, peers): (&Service, &kube::Client, &HttpsClient),
+    name: &Name,
+    request: &Bytes,
+) -> anyhow::Result<Option<execute::Response>> {
     let owner = service.get(name).await?.and_then(|summary| summary.owner);
     let users = match owner {
         Some(_) => BTreeSet::new(),
@@ -63,9 +81,14 @@ pub(crate) async fn execute(
         match outcome.with_context(|| {
             format!("the statements may or may not have taken effect: node {node}")
         })? {
+            Ok((http::StatusCode::SERVICE_UNAVAILABLE, body)) if body == execute::STOPPING => {
+                return Ok(None);
+            }
             Ok((status, body)) => {
                 ensure!(status.is_success(), "{}", describe(status, &body));
-                return serde_json::from_slice(&body).context("the node's response is invalid");
+                return serde_json::from_slice(&body)
+                    .map(Some)
+                    .context("the node's response is invalid");
             }
             Err(error) => failure = format!("node {node}: {}", anyhow!(error).root_cause()),
         }

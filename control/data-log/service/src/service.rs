@@ -19,17 +19,18 @@ use euston_data::{Error, Kind, Name};
 use euston_data_log::{Service, Summary};
 use euston_kinds::data::Database;
 use euston_machine::describe;
-use euston_management::{api_failure, failure, stream_reply};
+use euston_management::{api_failure, failure, interruptible_reply, stream_reply};
 use euston_shares::{Permit, Pool, Tenant};
 use euston_tls::HttpsClient;
 use futures::{StreamExt, TryStreamExt};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{Method, StatusCode};
 use serde::Deserialize;
+use tokio_util::task::TaskTracker;
 
 use crate::catalog::{api_client, call};
 use crate::forward;
-use crate::protocol::{Availability, DATABASES};
+use crate::protocol::{Availability, BLOB_ARCHIVE, DATABASES};
 
 /// How long an export waits for its client to read on. The response then ends short of its length.
 const EXPORT_STALL_MAX: Duration = Duration::from_secs(60);
@@ -37,7 +38,10 @@ const EXPORT_STALL_MAX: Duration = Duration::from_secs(60);
 const OPERATIONS_MAX: usize = 32;
 /// For the body of a request to execute.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a reload waits for changes in progress.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
 
+static CHANGES: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
 static OPERATIONS: LazyLock<Pool> = LazyLock::new(|| Pool::new(OPERATIONS_MAX));
 
 #[derive(Clone)]
@@ -60,6 +64,9 @@ struct ImportOptions {
     size: u64,
     #[serde(default)]
     replace: bool,
+    /// The body is the archive of a blob store.
+    #[serde(default)]
+    blobs: bool,
 }
 
 /// `nodes` is the server's client of the nodes' API.
@@ -98,6 +105,12 @@ pub fn routes(api: &ApiServer, service: Service, nodes: HttpsClient) -> Routes {
         )
 }
 
+/// Waits for a moment without statements and imports in progress, whose clients would not learn the outcome.
+pub async fn finish_changes() {
+    CHANGES.close();
+    let _ = tokio::time::timeout(FINISH_TIMEOUT, CHANGES.wait()).await;
+}
+
 /// Clients take 404 to mean that the server lacks the route.
 fn refused(error: Error) -> Response {
     let status = match error {
@@ -111,10 +124,11 @@ fn refused(error: Error) -> Response {
 }
 
 impl Databases {
-    /// Finds the request's SQLite database. With `may_create`, it need not exist.
+    /// Finds the request's database, which must be of `kind` if that is given. With `may_create`, it need not exist.
     async fn begin(
         &self,
         caller: &Caller,
+        kind: Option<Kind>,
         may_create: bool,
     ) -> Result<(Name, Option<Summary>, Permit), Response> {
         let name = Name::new(caller.namespace(), caller.name());
@@ -134,7 +148,7 @@ impl Databases {
                 .require(create, name.namespace(), name.name())
                 .map_err(api_failure)?;
         } else {
-            check_usable(&name, object.as_ref(), summary.as_ref()).map_err(refused)?;
+            check_usable(&name, kind, object.as_ref(), summary.as_ref()).map_err(refused)?;
         }
         Ok((name, summary, permit))
     }
@@ -142,6 +156,7 @@ impl Databases {
 
 fn check_usable(
     name: &Name,
+    kind: Option<Kind>,
     object: Option<&Database>,
     summary: Option<&Summary>,
 ) -> Result<(), Error> {
@@ -153,14 +168,22 @@ fn check_usable(
         None => Err(Error::NotFound(
             "it does not exist; see `euston db list`".to_owned(),
         )),
-        Some(Kind::Blobs) => invalid("it is a blob store, not a SQLite database"),
+        Some(Kind::SQLite) if kind == Some(Kind::Blobs) => {
+            invalid("it is a SQLite database, not a blob store")
+        }
+        Some(Kind::Blobs) if kind == Some(Kind::SQLite) => {
+            invalid("it is a blob store, not a SQLite database")
+        }
         _ if object.is_some_and(|object| object.metadata.deletion_timestamp.is_some()) => {
             invalid("it is being deleted")
         }
         _ if summary.is_none() && object.is_some_and(|object| object.size() > 0) => {
             invalid(&super::plan::data_lost(name))
         }
-        Some(Kind::SQLite) => Ok(()),
+        Some(Kind::Blobs) if kind.is_none() && summary.is_none() => {
+            invalid("it is a blob store that was never used")
+        }
+        Some(_) => Ok(()),
     }
 }
 
@@ -185,7 +208,9 @@ async fn execute(
     Query(options): Query<ExecuteOptions>,
     body: Body,
 ) -> Result<Response, Response> {
-    let (name, _, permit) = databases.begin(&caller, options.create).await?;
+    let (name, _, permit) = databases
+        .begin(&caller, Some(Kind::SQLite), options.create)
+        .await?;
     let read = async {
         let body =
             tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, MESSAGE_BYTES_MAX))
@@ -196,26 +221,33 @@ async fn execute(
     let body = read.await.context("cannot read the statements");
     let body =
         body.map_err(|error| failure(StatusCode::BAD_REQUEST, &describe::sentence(&error)))?;
-    Ok(stream_reply(
-        caller,
-        Box::pin(async move {
-            let _permit = permit;
-            forward::execute(
-                (&databases.service, &databases.client, &databases.nodes),
-                &name,
-                body,
-            )
-            .await
-        }),
-    ))
+    let operation = async move {
+        let _held = (permit, CHANGES.token());
+        let cluster = (&databases.service, &databases.client, &databases.nodes);
+        forward::execute(cluster, &name, body).await
+    };
+    Ok(interruptible_reply(caller, Box::pin(operation)).await)
 }
 
 async fn export(State(databases): State<Databases>, caller: Caller) -> Result<Response, Response> {
-    let (name, summary, permit) = databases.begin(&caller, false).await?;
+    let (name, summary, permit) = databases.begin(&caller, None, false).await?;
     let (size, chunks) = match summary {
-        Some(_) => databases.service.export(&name).await.map_err(refused)?,
+        Some(Summary {
+            kind: Kind::Blobs, ..
+        }) => (
+            None,
+            databases
+                .service
+                .export_blobs(&name)
+                .await
+                .map_err(refused)?,
+        ),
+        Some(_) => {
+            let (size, chunks) = databases.service.export(&name).await.map_err(refused)?;
+            (Some(size), chunks)
+        }
         // It was never opened. SQLite reads an empty file as an empty database.
-        None => (0, futures::stream::empty().boxed()),
+        None => (Some(0), futures::stream::empty().boxed()),
     };
     // A body that fails at once would close the connection before the client has the response's head.
     let mut chunks = chunks.fuse();
@@ -235,6 +267,9 @@ async fn export(State(databases): State<Databases>, caller: Caller) -> Result<Re
         }
     });
     let chunks = tokio_stream::wrappers::ReceiverStream::new(received);
+    let Some(size) = size else {
+        return Ok(([(CONTENT_TYPE, BLOB_ARCHIVE)], Body::from_stream(chunks)).into_response());
+    };
     let headers = [
         (CONTENT_TYPE, "application/vnd.sqlite3".to_owned()),
         (CONTENT_LENGTH, size.to_string()),
@@ -248,24 +283,33 @@ async fn import(
     options: Result<Query<ImportOptions>, QueryRejection>,
     body: Body,
 ) -> Result<Response, Response> {
-    let (name, summary, permit) = databases.begin(&caller, true).await?;
+    let kind = match &options {
+        Ok(options) if options.blobs => Kind::Blobs,
+        _ => Kind::SQLite,
+    };
+    let (name, summary, permit) = databases.begin(&caller, Some(kind), true).await?;
     let Query(options) = options.map_err(IntoResponse::into_response)?;
     let interrupted = |error| Error::Invalid(format!("the upload was interrupted: {error}"));
     let chunks = body.into_data_stream().map_err(interrupted);
     Ok(stream_reply(
         caller,
         Box::pin(async move {
-            let _permit = permit;
+            let _held = (permit, CHANGES.token());
             let present = summary.map_or(0, |summary| summary.size);
             ensure!(
                 present == 0 || options.replace,
                 "it holds {}; use --replace to overwrite that",
                 describe::size(present)
             );
-            databases
-                .service
-                .import(&name, options.replace, options.size, chunks.boxed())
-                .await?;
+            let (service, chunks) = (&databases.service, chunks.boxed());
+            match kind {
+                Kind::SQLite => {
+                    service
+                        .import(&name, options.replace, options.size, chunks)
+                        .await?
+                }
+                Kind::Blobs => service.import_blobs(&name, options.replace, chunks).await?,
+            }
             tracing::info!(database = %name, bytes = options.size, "imported a database");
             Ok(())
         }),

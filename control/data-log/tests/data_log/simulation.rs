@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 
 use euston_data::Error;
-use euston_data::log::{CHUNK_BYTES, Call, Confirm};
+use euston_data::log::{CHUNK_BYTES, Call, Confirm, TAKEOVER_WAIT};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -47,10 +47,12 @@ async fn run(seed: u64) {
                 sent.push((owner.ownership.epoch, call));
             }
             60..70 => {
-                let node = ["a", "b", "c"][random.random_range(0..3)];
+                let node = ["a", "b"][usize::from(random.random_ratio(1, 6))];
+                let began = std::time::Instant::now();
                 let next = Owner::take(server, node, &name).await;
                 assert!(next.content == owner.content, "{at}");
-                assert!(next.ownership.must_wait, "{at}");
+                let has_waited = began.elapsed() >= TAKEOVER_WAIT;
+                assert!(next.ownership.must_wait || has_waited, "{at}");
                 assert!(next.ownership.epoch > owner.ownership.epoch, "{at}");
                 let token = owner.ownership.token.clone();
                 sent.push((owner.ownership.epoch, Call::Confirm(Confirm { token })));

@@ -98,6 +98,14 @@ fn node_problem(node: &Node, subject: &Subject, is_on_server: bool) -> Option<Pr
             format!("it is Ready, but does not respond: {why}"),
             restart,
         ),
+        Some(Ok(report)) if !report.unreachable_owners.is_empty() => (
+            "DatabaseOwnerUnreachable",
+            format!(
+                "its calls to the databases on {} fail",
+                report.unreachable_owners.join(", ")
+            ),
+            "check the network and firewalls between these nodes".to_owned(),
+        ),
         _ => {
             let pressures = [("DiskPressure", "disk space"), ("MemoryPressure", "memory")];
             let (reason, resource) = pressures

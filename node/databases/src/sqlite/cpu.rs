@@ -21,7 +21,11 @@ const TURN: Duration = Duration::from_millis(5);
 pub(super) struct Throttle {
     pub(super) limits: Arc<dyn Limits>,
     pub(super) caller: Weak<Charge>,
+    /// Stops work although the caller still waits.
+    pub(super) is_stopped: Box<dyn Fn() -> bool + Send>,
     pub(super) lock_timeout: Duration,
+    /// Statements share checks of the CPU limit, each of which is a system call.
+    pub(super) is_in_script: bool,
     /// The CPU time of the thread, up to which it has been charged.
     charged: Duration,
     low_priority_at: Duration,
@@ -39,7 +43,9 @@ impl Throttle {
         Self {
             limits,
             caller: Weak::new(),
+            is_stopped: Box::new(|| false),
             lock_timeout: LOCK_TIMEOUT,
+            is_in_script: false,
             charged: cpu_start,
             low_priority_at: cpu_start + LOW_PRIORITY_AFTER,
             turn_ends_at: None,
@@ -70,10 +76,14 @@ impl Throttle {
         self.charged > self.low_priority_at
     }
 
+    pub(super) fn is_wanted(&self) -> bool {
+        self.caller.strong_count() > 0 && !(self.is_stopped)()
+    }
+
     /// Waits while the caller is over its CPU limit. `false` if it no longer waits for the result.
     fn proceed(&mut self) -> bool {
         self.charge();
-        while self.caller.strong_count() > 0 {
+        while self.is_wanted() {
             let Some(pause) = self.limits.pause() else {
                 self.checked = Instant::now();
                 return true;
@@ -90,7 +100,10 @@ impl Throttle {
 
     /// `false` if the caller no longer waits for the result.
     pub(super) fn begin_statement(&mut self) -> bool {
-        let proceeds = self.proceed();
+        let proceeds = match self.is_in_script && self.checked.elapsed() < CHECK_INTERVAL {
+            true => self.is_wanted(),
+            false => self.proceed(),
+        };
         self.turn_ends_at = Some(self.charged + WITHOUT_TURN);
         proceeds
     }
@@ -109,7 +122,7 @@ impl Throttle {
                 // Long statements occupy all CPUs, so requests go first.
                 self.low_priority_at = self.low_priority_at.min(self.charged);
             }
-            turns::wait(&tenant, || self.caller.strong_count() > 0)
+            turns::wait(&tenant, || self.is_wanted())
         });
         self.turn_ends_at = Some(self.charged + TURN);
         self.turn.is_some()

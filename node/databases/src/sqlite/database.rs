@@ -2,7 +2,7 @@
 
 use super::cpu::Throttle;
 use super::statements::StatementCache;
-use super::{Counters, Location, Rows, Value, disk, memory, policy, vfs};
+use super::{Counters, Location, Rows, Value, disk, memory, policy, script, vfs};
 use crate::{Charge, Error, Limits};
 use cap_std::fs::Dir;
 use euston_platform::clock;
@@ -22,8 +22,8 @@ const PROGRESS_INSTRUCTIONS: i32 = 200;
 pub(super) static CONFIGURED: LazyLock<bool> =
     LazyLock::new(|| memory::install() && vfs::register() && disk::install().is_some());
 
-/// Runs one prepared statement, by way of [`Database::run`].
-type Run<'r> = &'r mut dyn FnMut(&mut Statement<'_>, &[Value]) -> Result<Rows, Error>;
+/// Runs one prepared statement, given with its text, by way of [`Database::run`].
+type Run<'r> = &'r mut dyn FnMut(&mut Statement<'_>, &str, &[Value]) -> Result<Rows, Error>;
 
 pub(super) struct Database {
     pub(super) connection: Connection,
@@ -103,7 +103,7 @@ impl Database {
         parameters: &[Value],
         caller: Weak<Charge>,
     ) -> Result<Rows, Error> {
-        let run: Run<'_> = &mut |statement, parameters| self.run(statement, parameters);
+        let run: Run<'_> = &mut |statement, _, parameters| self.run(statement, parameters);
         self.execute_with(cache, sql, parameters, caller, run)
     }
 
@@ -115,12 +115,7 @@ impl Database {
         caller: Weak<Charge>,
         run: Run<'_>,
     ) -> Result<Rows, Error> {
-        // SQLite would ignore the rest.
-        if sql.contains('\0') {
-            return Err(Error::Query(
-                "the statement contains a NUL character".into(),
-            ));
-        }
+        check_text(sql)?;
         self.throttle.lock().caller = caller;
         let result = self.run_all(cache, sql, parameters, run);
         if matches!(result, Err(Error::Memory(_))) {
@@ -150,7 +145,7 @@ impl Database {
                 }
             },
         };
-        let result = run(&mut statement, parameters)?;
+        let result = run(&mut statement, sql, parameters)?;
         cache.put(sql, statement);
         Ok(result)
     }
@@ -162,13 +157,15 @@ impl Database {
         sql: &str,
         run: Run<'_>,
     ) -> Result<Rows, Error> {
-        let mut batch = Batch::new(&self.connection, sql);
         let mut result = self.empty_result();
         let (mut count, mut only) = (0, None);
-        while let Some(mut statement) = batch.next()? {
-            result = run(&mut statement, &[])?;
-            count += 1;
-            only = (count == 1).then_some(statement);
+        for script::Statement { text, .. } in script::statements(sql) {
+            let mut batch = Batch::new(&self.connection, text);
+            while let Some(mut statement) = batch.next()? {
+                result = run(&mut statement, text, &[])?;
+                count += 1;
+                only = (count == 1).then_some(statement);
+            }
         }
         if let Some(statement) = only {
             cache.put(sql, statement);
@@ -176,7 +173,7 @@ impl Database {
         Ok(result)
     }
 
-    fn empty_result(&self) -> Rows {
+    pub(super) fn empty_result(&self) -> Rows {
         Rows::new(Charge::for_result(&self.throttle.lock().limits))
     }
 
@@ -218,6 +215,16 @@ impl Database {
             result.columns.push(name.to_owned());
         }
         Ok(result)
+    }
+}
+
+/// SQLite would ignore what follows a NUL character.
+pub(super) fn check_text(sql: &str) -> Result<(), Error> {
+    match sql.contains('\0') {
+        true => Err(Error::Query(
+            "the statement contains a NUL character".into(),
+        )),
+        false => Ok(()),
     }
 }
 

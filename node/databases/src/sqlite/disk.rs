@@ -39,6 +39,12 @@ pub fn copy_fits(file: impl AsFd, end: u64) -> bool {
     end <= size || !rustix::fs::fstatvfs(&file).is_ok_and(is_short)
 }
 
+/// The free space on a file's disk; unlimited if the file system does not report it.
+pub(super) fn free_bytes(file: impl AsFd) -> u64 {
+    let known = rustix::fs::fstatvfs(file).ok().filter(|fs| fs.f_blocks > 0);
+    known.map_or(u64::MAX, |fs| fs.f_bavail.saturating_mul(fs.f_frsize))
+}
+
 unsafe extern "C" fn pwrite(fd: c_int, data: *const c_void, bytes: usize, offset: i64) -> isize {
     // SAFETY: SQLite keeps the file open during the call.
     let file = unsafe { BorrowedFd::borrow_raw(fd) };

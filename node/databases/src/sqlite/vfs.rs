@@ -3,11 +3,13 @@
 //! - Paths are not canonicalized, so they keep their directory descriptor. SQLite opens the last component
 //!   with `O_NOFOLLOW`.
 //! - All other names are refused. A journal can name a super-journal anywhere, which SQLite would delete.
+//! - Files without a name are [`temporary`].
 //! - It wraps `unix-excl`, which keeps the WAL index on the heap. The default VFS maps a `-shm` file, and
 //!   truncating that would end the node with SIGBUS.
 
 #![allow(unsafe_code)] // rusqlite has no interface for defining a VFS
 
+use super::temporary;
 use rusqlite::ffi::{self, sqlite3_file, sqlite3_vfs};
 use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int};
@@ -32,7 +34,7 @@ pub(super) fn is_journal(file: std::os::fd::BorrowedFd<'_>) -> bool {
     both.is_some_and(|(journal, file)| journal.st_ino == file.st_ino)
 }
 
-/// The wrapped VFS, if this thread may use the file `name`. Temporary files have a null name.
+/// The wrapped VFS, if this thread may use the file `name`.
 unsafe fn inner(vfs: *mut sqlite3_vfs, name: *const c_char) -> Option<*mut sqlite3_vfs> {
     if name.is_null() {
         return None;
@@ -53,6 +55,12 @@ unsafe extern "C" fn open(
     // SAFETY: SQLite's arguments are passed on unchanged; `file` has the size that the wrapped VFS needs.
     unsafe {
         (*file).pMethods = std::ptr::null();
+        if name.is_null() {
+            if let Some(out_flags) = out_flags.as_mut() {
+                *out_flags = flags;
+            }
+            return temporary::open(file);
+        }
         inner(vfs, name)
             .and_then(|inner| Some((*inner).xOpen?(inner, name, file, flags, out_flags)))
             .unwrap_or(ffi::SQLITE_CANTOPEN)

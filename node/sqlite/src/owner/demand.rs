@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 const FACTOR_MAX: u64 = 60;
 /// The size that adds one idle timeout. A larger database takes longer to download again.
 const BYTES_PER_FACTOR: f64 = (10 << 20) as f64;
+/// A call is recent for this fraction of the time after which the database is released.
+const RECENT_DIVISOR: u32 = 10;
 
 /// Where a call comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,11 +43,19 @@ impl Demand {
 
     /// Whether the database is unused, or another node would be a better owner.
     pub(crate) fn has_left(&self, now: Instant, idle_timeout: Duration, size: u64) -> bool {
-        let factor = (1.0 + size as f64 / BYTES_PER_FACTOR).min(FACTOR_MAX as f64);
-        let patience = idle_timeout.mul_f64(factor);
+        let patience = patience(idle_timeout, size);
         now.saturating_duration_since(self.used) >= patience
             || self.origin != Origin::Local && self.used - self.since >= patience
     }
+
+    /// Whether the last call was so recent that the database should stay, also if another node cannot reach this one.
+    pub(crate) fn is_recent(&self, now: Instant, idle_timeout: Duration, size: u64) -> bool {
+        now.saturating_duration_since(self.used) < patience(idle_timeout, size) / RECENT_DIVISOR
+    }
+}
+
+fn patience(idle_timeout: Duration, size: u64) -> Duration {
+    idle_timeout.mul_f64((1.0 + size as f64 / BYTES_PER_FACTOR).min(FACTOR_MAX as f64))
 }
 
 #[cfg(test)]

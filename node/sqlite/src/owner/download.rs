@@ -1,6 +1,6 @@
 //! Copies a database from the servers to the node.
 
-use super::{disk_failure, on_disk};
+use super::{ClosedCopy, disk_failure, on_disk};
 use crate::retry::Servers;
 use euston_data::log::{Call, Ownership, Read};
 use euston_databases::sqlite::copy_fits;
@@ -15,19 +15,34 @@ const PART_BYTES: u64 = 1 << 20;
 /// Parts in progress at a time.
 const PARTS_MAX: usize = 4;
 
-/// Creates `directory`, and the database's file in it.
+/// Creates `directory`, and the database's file in it. A current `closed` copy replaces the download.
 pub(super) async fn download(
     servers: &Servers,
     ownership: &Ownership,
-    directory: PathBuf,
+    (directory, closed): (PathBuf, Option<ClosedCopy>),
 ) -> Result<(), Cause> {
+    let (version, size) = (ownership.version, ownership.size);
     let create = move || {
         std::fs::create_dir_all(&directory)?;
-        File::create_new(directory.join(FILE))
+        let path = directory.join(FILE);
+        if closed
+            .as_ref()
+            .is_some_and(|copy| copy.take((version, size), &path))
+        {
+            return Ok(None);
+        }
+        let file = File::create_new(path)?;
+        if let Some(copy) = closed.filter(|_| !copy_fits(&file, size)) {
+            copy.remove_all();
+        }
+        Ok(Some(Arc::new(file)))
     };
-    let file = Arc::new(on_disk(create).await.map_err(disk_failure)?);
+    let Some(file) = on_disk(create).await.map_err(disk_failure)? else {
+        tracing::info!(database = %servers.name, version, "reusing the node's copy of a database");
+        return Ok(());
+    };
     let copy = |offset: u64| {
-        let (file, size) = (file.clone(), ownership.size);
+        let file = file.clone();
         async move {
             let length = PART_BYTES.min(ownership.size - offset);
             let read = Call::Read(Read {

@@ -1,9 +1,11 @@
 //! A database that this node owns.
 
+mod closed;
 mod demand;
 mod download;
 mod shipper;
 
+pub(crate) use closed::ClosedCopy;
 pub(crate) use demand::Origin;
 
 use crate::retry::Servers;
@@ -19,16 +21,23 @@ use euston_shares::Tenant;
 use parking_lot::Mutex;
 use prometheus::Histogram;
 use shipper::Shipper;
+use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot};
+use tokio::time::sleep;
+
+/// Between renewals of the lease that no result waits for. They keep other nodes from taking a database that is in use.
+const HEARTBEAT: Duration = Duration::from_millis(400);
 
 /// A successful `Acquire`.
 pub(crate) struct Grant {
     pub(crate) ownership: Ownership,
+    /// Identifies the servers' file. Empty from an earlier release.
+    pub(crate) file: Bytes,
     pub(crate) bytes_max: u64,
     /// When it was sent, as time since boot.
     pub(crate) sent_at: Duration,
@@ -40,6 +49,9 @@ pub(crate) struct Owned {
     caller_token: Bytes,
     demand: Mutex<Demand>,
     size: AtomicU64,
+    /// The version that the servers have.
+    version: AtomicU64,
+    called: Notify,
     /// Asks its task to release it, to make room for another database.
     pub(crate) evict: Notify,
 }
@@ -55,7 +67,6 @@ pub(crate) struct Replicator {
     pub(crate) owned: Arc<Owned>,
     servers: Servers,
     token: Bytes,
-    version: u64,
 }
 
 impl Owned {
@@ -71,11 +82,26 @@ impl Owned {
             let mut demand = self.demand.lock();
             demand.record(origin, Instant::now());
         }
+        self.called.notify_one();
         let response = self.replica.call(work, state, session, limits).await?;
         Ok(response.map_session(|pinned| LocalSession {
             owned: Arc::downgrade(self),
             pinned,
         }))
+    }
+
+    /// Sets no further timer while the database is not in use.
+    async fn next_heartbeat(&self, idle_timeout: Duration) {
+        loop {
+            sleep(HEARTBEAT).await;
+            let demand = *self.demand.lock();
+            if !self.replica.is_idle()
+                || demand.is_recent(Instant::now(), idle_timeout, self.size())
+            {
+                return;
+            }
+            self.called.notified().await;
+        }
     }
 
     /// Compares in constant time.
@@ -109,11 +135,11 @@ impl Replicator {
     pub(crate) async fn start(
         servers: &Servers,
         grant: &Grant,
-        directory: PathBuf,
+        (directory, closed): (PathBuf, Option<ClosedCopy>),
         pool: Arc<SessionPool>,
     ) -> Result<Self, Cause> {
         let (ownership, sent_at) = (&grant.ownership, grant.sent_at);
-        download::download(servers, ownership, directory.clone()).await?;
+        download::download(servers, ownership, (directory.clone(), closed)).await?;
         let is_new = ownership.size == 0;
         let open = move || {
             let file = directory.join(FILE);
@@ -127,18 +153,19 @@ impl Replicator {
             error => Cause::Failed(error.to_string()),
         })?;
         replica.confirm(sent_at, grant.bytes_max);
-        let mut replicator = Self {
+        let replicator = Self {
             owned: Arc::new(Owned {
                 replica,
                 namespace: Tenant::namespace(servers.name.namespace()),
                 caller_token: ownership.caller_token.clone(),
                 demand: Mutex::new(Demand::new(Instant::now())),
                 size: AtomicU64::new(ownership.size),
+                version: AtomicU64::new(ownership.version),
+                called: Notify::new(),
                 evict: Notify::new(),
             }),
             servers: servers.clone(),
             token: ownership.token.clone(),
-            version: ownership.version,
         };
         // SQLite wrote it to the file, not to the WAL.
         if let Some(page) = first_page {
@@ -153,7 +180,10 @@ impl Replicator {
             let mut shipper = replicator.shipper();
             let committed = shipper.commit(commit, Duration::ZERO).await;
             committed.map_err(|stopped| stopped.cause)?;
-            replicator.version = shipper.version;
+            replicator
+                .owned
+                .version
+                .store(shipper.version, Ordering::Relaxed);
         }
         Ok(replicator)
     }
@@ -163,31 +193,63 @@ impl Replicator {
             servers: self.servers.clone(),
             replica: self.owned.replica.clone(),
             token: self.token.clone(),
-            version: self.version,
+            version: self.owned.version.load(Ordering::Relaxed),
         }
     }
 
     /// Runs until the replica is closed.
-    pub(crate) async fn run(self, commit_durations: &Histogram) {
+    pub(crate) async fn run(self, idle_timeout: Duration, commit_durations: &Histogram) {
         let (report, lease_lost) = oneshot::channel();
         let renew = async {
-            let _ = report.send(self.renew().await);
+            let _ = report.send(self.renew(idle_timeout).await);
             std::future::pending().await
         };
+        let stored = [&self.owned.size, &self.owned.version];
         tokio::select! {
-            () = self.shipper().run(lease_lost, &self.owned.size, commit_durations) => {}
+            () = self.shipper().run(lease_lost, stored, commit_durations) => {}
             () = renew => {}
         }
     }
 
-    async fn renew(&self) -> Cause {
+    async fn renew(&self, idle_timeout: Duration) -> Cause {
+        let replica = &self.owned.replica;
         loop {
-            self.owned.replica.wait_for_renewal().await;
+            let is_needed = tokio::select! {
+                () = replica.wait_for_renewal() => true,
+                () = self.owned.next_heartbeat(idle_timeout) => false,
+            };
+            let limit = if is_needed {
+                self.servers.timeout
+            } else {
+                READ_LEASE
+            };
             let (token, sent_at) = (self.token.clone(), clock::since_boot());
-            match self.servers.call(Call::Confirm(Confirm { token })).await {
-                Ok(reply) => self.owned.replica.confirm(sent_at, reply.bytes_max),
-                Err(failed) => return failed.cause(),
+            match self
+                .servers
+                .call_within(limit, Call::Confirm(Confirm { token }))
+                .await
+            {
+                Ok(reply) => replica.confirm(sent_at, reply.bytes_max),
+                Err(failed) if is_needed || failed.cause() == Cause::Moved => {
+                    return failed.cause();
+                }
+                // A long statement outlasts an outage of the servers.
+                Err(_) => {}
             }
+        }
+    }
+}
+
+impl Grant {
+    /// Renews the lease until it is dropped, so that no other node takes the database before it is open.
+    pub(crate) async fn hold(&self, servers: &Servers) -> Infallible {
+        loop {
+            sleep(HEARTBEAT).await;
+            let confirm = Call::Confirm(Confirm {
+                token: self.ownership.token.clone(),
+            });
+            // A later call reports the failure.
+            let _ = servers.call_within(READ_LEASE, confirm).await;
         }
     }
 }

@@ -43,14 +43,14 @@ impl From<Cause> for Stopped {
 }
 
 impl Shipper {
-    /// Runs until the replica is closed. Keeps `size` current.
+    /// Runs until the replica is closed. Keeps `size` and `version` current.
     ///
     /// Closes the replica if a commit fails, or once `lease_lost` has a cause. A commit in progress ends first, so that its
     /// outcome is known if possible.
     pub(super) async fn run(
         mut self,
         mut lease_lost: oneshot::Receiver<Cause>,
-        size: &AtomicU64,
+        [size, version]: [&AtomicU64; 2],
         durations: &Histogram,
     ) {
         loop {
@@ -66,6 +66,7 @@ impl Shipper {
                     Ok(bytes) => size.store(bytes, Ordering::Relaxed),
                     Err(stopped) => return self.stop(stopped),
                 }
+                version.store(self.version, Ordering::Relaxed);
                 durations.observe(began.elapsed().as_secs_f64());
             }
             self.replica.make_durable(batch);

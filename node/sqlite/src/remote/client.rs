@@ -7,17 +7,19 @@ use crate::config::Config;
 use euston_shares::{Permit, Pool, Tenant};
 use parking_lot::Mutex;
 use prost::Message;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// A link without calls and sessions is closed after one to two times this.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a node counts as unreachable after a call has failed.
+const UNREACHABLE_FOR: Duration = Duration::from_secs(30);
 
 /// Why a call has no reply.
 #[derive(Debug, Clone)]
@@ -36,6 +38,8 @@ pub(crate) struct Links {
     aborted: CancellationToken,
     /// A link's task keeps it.
     by_address: Mutex<HashMap<String, Weak<Link>>>,
+    /// The last failure, by the name of the node.
+    unreachable: Mutex<BTreeMap<String, Instant>>,
 }
 
 pub(crate) struct Link {
@@ -79,7 +83,27 @@ impl Links {
             runtime: Handle::current(),
             aborted,
             by_address: Mutex::default(),
+            unreachable: Mutex::default(),
         }
+    }
+
+    pub(crate) fn note_unreachable(&self, node: &str) {
+        self.unreachable
+            .lock()
+            .insert(node.to_owned(), Instant::now());
+    }
+
+    pub(crate) fn unreachable(&self) -> Vec<String> {
+        let mut nodes = self.unreachable.lock();
+        nodes.retain(|_, failed| failed.elapsed() < UNREACHABLE_FOR);
+        nodes.keys().cloned().collect()
+    }
+
+    /// Sends further calls over a new link. This one closes when it is idle.
+    pub(crate) fn retire(&self, link: &Arc<Link>) {
+        self.by_address
+            .lock()
+            .retain(|_, known| known.as_ptr() != Arc::as_ptr(link));
     }
 
     /// The link to a node. A new one connects in the background.

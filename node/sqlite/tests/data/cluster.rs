@@ -1,6 +1,7 @@
 //! A data log, nodes, and a network between them that can fail.
 
 use async_trait::async_trait;
+use euston_data::execute::{Request, Response};
 use euston_data::log::{Call, Reply};
 use euston_data::{DataLog, Kind, Name};
 use euston_data_log::{Catalog, Limits, Service};
@@ -20,6 +21,8 @@ use tokio_util::sync::DropGuard;
 
 /// Longer than any test, so that a slow machine causes no failure.
 const NEVER: Duration = Duration::from_secs(120);
+
+pub const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT count(*) FROM t UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n";
 
 pub struct Cluster {
     pub service: Service,
@@ -43,6 +46,7 @@ pub struct Faults {
     pub hold: tokio::sync::Mutex<()>,
     pub commits: AtomicU64,
     pub uploads: AtomicU64,
+    pub downloads: AtomicU64,
 }
 
 /// Dropping it kills the node.
@@ -89,6 +93,7 @@ impl Cluster {
             hold: tokio::sync::Mutex::default(),
             commits: 0.into(),
             uploads: 0.into(),
+            downloads: 0.into(),
         });
         let (network, directory) = (self.network.clone(), self.dir.path().join(name));
         let mut config = Config::new(
@@ -104,6 +109,7 @@ impl Cluster {
         ) = (NEVER, NEVER, NEVER);
         configure(&mut config);
         let (manager, _guard) = Manager::new(config).unwrap();
+        manager.keep_copies_in(directory.with_extension("closed"));
         network.0.lock().insert(name.into(), manager.clone());
         Node {
             manager,
@@ -124,6 +130,17 @@ impl Cluster {
 impl Node {
     pub fn open(&self, database: &str) -> Db {
         Db(self.manager.connect(name(database), Arc::new(Unlimited)))
+    }
+
+    /// As `euston db execute db`.
+    pub async fn execute(&self, scripts: &[&str]) -> Result<Response, Error> {
+        let scripts = scripts.iter().map(ToString::to_string).collect();
+        self.manager.execute(name("db"), Request { scripts }).await
+    }
+
+    /// The size of the WAL of its first database.
+    pub fn wal_bytes(&self) -> u64 {
+        self.directory.join("0/db-wal").metadata().unwrap().len()
     }
 
     /// Makes it refuse new links.
@@ -192,6 +209,8 @@ impl DataLog for Faults {
         if self.is_cut_off.load(SeqCst) {
             return Err(euston_data::Error::Unavailable("cut off".into()));
         }
+        self.downloads
+            .fetch_add(matches!(call, Call::Read(_)).into(), SeqCst);
         let mut is_lost = false;
         if let Call::Commit(commit) = &call {
             let number = self.commits.fetch_add(1, SeqCst) + 1;

@@ -1,6 +1,6 @@
 //! Nodes that die, or lose the servers.
 
-use crate::cluster::{Cluster, until};
+use crate::cluster::{Cluster, ENDLESS, until};
 use euston_data::log::READ_LEASE;
 use futures::poll;
 use std::pin::pin;
@@ -77,12 +77,10 @@ async fn an_interrupted_call_frees_the_lock_and_loses_its_transaction() {
     let cluster = Cluster::start().await;
     let nodes = [cluster.node("a"), cluster.node("b")];
     nodes[0].open("db").run("CREATE TABLE t (a)").await;
-    let endless =
-        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n";
     for node in &nodes {
         let db = node.open("db");
         db.run("BEGIN; INSERT INTO t VALUES (1)").await;
-        assert!(poll!(pin!(db.run(endless))).is_pending());
+        assert!(poll!(pin!(db.run(ENDLESS))).is_pending());
         nodes[0].open("db").run("INSERT INTO t VALUES (0)").await;
         db.fails("COMMIT", "rolled back").await;
         assert_eq!(db.number("SELECT sum(a) FROM t").await, 0);
@@ -126,4 +124,30 @@ async fn a_write_that_a_dead_owner_received_is_not_repeated() {
     };
     tokio::join!(db.fails("INSERT INTO t VALUES (1)", "may or may not"), kill);
     assert_eq!(db.number("SELECT count(*) FROM t").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_owner_that_another_node_cannot_reach_keeps_its_database_while_it_renews_its_lease() {
+    let cluster = Cluster::start().await;
+    let (a, b) = (cluster.node("a"), cluster.node("b"));
+    a.unlist();
+    // On an overloaded machine, an owner can miss its lease.
+    for database in ["one", "two", "three", "four"] {
+        let (local, remote) = (a.open(database), b.open(database));
+        local
+            .run("CREATE TABLE t (a); BEGIN; INSERT INTO t VALUES (1)")
+            .await;
+        let Err(error) = remote.try_run("INSERT INTO t VALUES (2)").await else {
+            continue;
+        };
+        assert!(
+            error.to_string().contains("in use on the node a"),
+            "{error}"
+        );
+        assert_eq!(b.manager.unreachable_owners(), ["a"]);
+        local.run("COMMIT").await;
+        a.faults.is_cut_off.store(true, SeqCst);
+        return assert_eq!(remote.number("SELECT sum(a) FROM t").await, 1);
+    }
+    panic!("the owner lost every database");
 }

@@ -4,6 +4,8 @@
 
 mod cluster;
 mod failures;
+mod growth;
+mod readers;
 mod scripts;
 mod sessions;
 mod shares;

@@ -156,3 +156,36 @@ async fn the_least_recently_used_database_makes_room() {
         assert_eq!(a.open("one").number("SELECT count(*) FROM t").await, 1);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_process_reuses_a_copy_only_if_it_is_current() {
+    let cluster = Cluster::start().await;
+    // Runs a process of a node. Returns the sum at its end, and whether it downloaded anything.
+    let process = async |node: &str, sql: &str| {
+        let node = cluster.node(node);
+        let db = node.open("db");
+        db.run(sql).await;
+        db.assert_intact().await;
+        let sum = db.number("SELECT sum(a) FROM t").await;
+        node.manager.stop().await;
+        (sum, node.faults.downloads.load(SeqCst) > 0)
+    };
+    let insert = "INSERT INTO t VALUES (1)";
+    process("a", "CREATE TABLE t AS SELECT 1 AS a").await;
+    assert_eq!(process("a", insert).await, (2, false));
+    assert_eq!(process("a", "BEGIN; UPDATE t SET a = 9").await, (18, false));
+    assert_eq!(process("a", "").await, (2, false));
+    process("b", insert).await;
+    assert_eq!(process("a", "").await, (3, true));
+
+    // Another database with the same name, version and size.
+    cluster
+        .service
+        .delete_if(&name("db"), async { Ok(true) })
+        .await
+        .unwrap();
+    for sql in ["CREATE TABLE t AS SELECT 10 AS a", insert, insert] {
+        process("b", sql).await;
+    }
+    assert_eq!(process("a", "").await, (12, true));
+}

@@ -1,9 +1,10 @@
 //! Prepares a downloaded file for sessions (<https://www.sqlite.org/fileformat2.html#the_database_header>).
 
+use super::gate::Batch;
 use super::wal::Wal;
 use crate::Error;
 use crate::sqlite::database::CONFIGURED;
-use crate::sqlite::vfs;
+use crate::sqlite::{disk, vfs};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
 use std::fs::File;
@@ -51,6 +52,24 @@ pub(super) fn prepare(directory: &Path) -> Result<(Connection, Wal), Error> {
     keeper.execute_batch("PRAGMA schema_version")?;
     let wal = File::open(directory.join(format!("{FILE}-wal"))).map_err(failed)?;
     Ok((keeper, Wal::new(wal, page_bytes)))
+}
+
+/// Copies the pages of `commits` into a file that no connection has open. SQLite's checkpoint would sync the whole file.
+pub(super) fn apply(path: &Path, wal: &Wal, commits: &Batch) -> io::Result<()> {
+    if commits.frames() == 0 {
+        return Ok(());
+    }
+    let (file, changes) = (File::options().write(true).open(path)?, wal.scan(commits)?);
+    if !disk::copy_fits(&file, changes.size) {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    let mut data = Vec::new();
+    for page in changes.pages {
+        data.clear();
+        wal.read(page, &mut data)?;
+        file.write_all_at(&data, page.offset)?;
+    }
+    file.set_len(changes.size)
 }
 
 fn connect(path: &Path) -> Result<Connection, Error> {

@@ -107,6 +107,12 @@ impl Gate {
         Some(Batch { last, from, to })
     }
 
+    /// All commits in the WAL.
+    pub(super) fn all_if_durable(&self) -> Option<Batch> {
+        let ((last, to), from) = (self.durable, Position::default());
+        self.is_durable().then_some(Batch { last, from, to })
+    }
+
     pub(super) fn make_durable(&mut self, batch: Batch) {
         self.durable = (batch.last, batch.to);
     }

@@ -3,8 +3,9 @@
 use super::gate::{Cause, Gate};
 use super::input::{Input, Job, Pinned};
 use super::output::Output;
+use super::readers::Readers;
 use super::wal::Wal;
-use super::{Failure, Response, State, Work, file};
+use super::{FILE, Failure, Response, State, Work, file};
 use crate::pool::CALL_TIMEOUT;
 use crate::sqlite::{Threads, database};
 use crate::{Charge, Error, Limits};
@@ -12,7 +13,7 @@ use euston_shares::Pool;
 use parking_lot::{Condvar, Mutex};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
@@ -20,6 +21,11 @@ use tokio::time::timeout;
 /// Sessions of a node that may serve further connections. Their memory between calls counts against no pod. Other sessions
 /// close after use.
 const REUSABLE_MAX: usize = 88;
+/// Temporary files may take this multiple of the database's size, since a sort and `VACUUM` each need up to two copies.
+const TEMPORARY_FACTOR: u64 = 4;
+/// In addition they may take the database's size limit, within these bounds.
+const TEMPORARY_BYTES_MIN: u64 = 256 << 20;
+const TEMPORARY_BYTES_MAX: u64 = 1 << 30;
 
 /// The threads of all replicas of a node.
 pub struct SessionPool {
@@ -41,9 +47,13 @@ pub struct Replica {
     pub(super) directory: PathBuf,
     pub(super) pool: Arc<SessionPool>,
     wal: Wal,
-    _keeper: Mutex<rusqlite::Connection>,
+    keeper: Mutex<rusqlite::Connection>,
     pub(super) input: Mutex<Input>,
     pub(super) output: Mutex<Output>,
+    pub(super) readers: Readers,
+    /// Interrupts all statements.
+    pub(super) is_closed: Arc<AtomicBool>,
+    pub(super) temporary_bytes: Arc<AtomicU64>,
     pub(super) has_batch: Notify,
     pub(super) needs_renewal: Notify,
     pub(super) is_durable: Condvar,
@@ -85,12 +95,15 @@ impl Replica {
             directory,
             pool,
             wal,
-            _keeper: Mutex::new(keeper),
+            keeper: Mutex::new(keeper),
             input: Mutex::default(),
             output: Mutex::new(Output {
                 gate: Gate::new(lease, confirmed),
                 held: Vec::new(),
             }),
+            readers: Readers::default(),
+            is_closed: Arc::default(),
+            temporary_bytes: Arc::default(),
             has_batch: Notify::new(),
             needs_renewal: Notify::new(),
             is_durable: Condvar::new(),
@@ -134,7 +147,19 @@ impl Replica {
     pub fn close(&self, cause: Cause) {
         self.update(|gate| gate.close(cause));
         self.has_batch.notify_one();
+        self.is_closed.store(true, Ordering::SeqCst);
         self.close_input();
+    }
+
+    /// Completes the file of a closed replica, and returns its path. `None` unless it then has exactly the durable commits.
+    /// Blocks.
+    #[doc(hidden)]
+    pub fn into_file(self) -> Option<PathBuf> {
+        drop(self.keeper);
+        let commits = self.output.into_inner().gate.all_if_durable()?;
+        let path = self.directory.join(FILE);
+        file::apply(&path, &self.wal, &commits).ok()?;
+        Some(path)
     }
 
     /// Runs a call of the connection with this `state`, in the `session` that its previous call returned. Dropping the future
@@ -177,7 +202,8 @@ impl Replica {
             Ok(charge) => Arc::new(charge),
             Err(error) => return Ok(unstarted(error, session)),
         };
-        let is_queued = session.is_none() && work.starts_with_write();
+        let may_be_query_only = state.settings.iter().any(|(name, _)| name == "query_only");
+        let is_queued = session.is_none() && !may_be_query_only && work.starts_with_write();
         let (responder, mut response) = oneshot::channel();
         let job = Job {
             work: work.clone(),
@@ -215,6 +241,15 @@ impl Replica {
     pub(super) fn enter(&self) -> InUse<'_> {
         self.uses.fetch_add(1, Ordering::SeqCst);
         InUse(self)
+    }
+
+    pub(super) fn temporary_bytes_max(&self) -> u64 {
+        let file = self.directory.join(FILE).metadata();
+        let size = file.map_or(0, |file| file.len()) + self.wal.file_bytes();
+        size * TEMPORARY_FACTOR
+            + self
+                .bytes_max()
+                .clamp(TEMPORARY_BYTES_MIN, TEMPORARY_BYTES_MAX)
     }
 
     pub(super) fn bytes_max(&self) -> u64 {

@@ -9,19 +9,24 @@
 //! | --- | --- |
 //! | `handle` | Opening, calling and closing |
 //! | `input`, `output` | Jobs and the writer lock; commits and results that wait for the servers |
-//! | `session`, `runner` | A session's thread; its statements and scripts |
+//! | `session`, `runner`, `scripts`, `executor` | A session's thread; its jobs; scripts; single statements |
+//! | `checkpoint`, `readers` | The size of the WAL; the readers that keep it from starting again |
 //! | `gate` | When a result may be released |
 //! | `wal`, `file` | The pages of commits; preparing the file |
 //! | `rules`, `text`, `counters` | Allowed pragmas and connection state; SQL keywords; `changes()` |
 
+mod checkpoint;
 mod counters;
+mod executor;
 mod file;
 mod gate;
 mod handle;
 mod input;
 mod output;
+mod readers;
 mod rules;
 mod runner;
+mod scripts;
 mod session;
 mod text;
 mod wal;

@@ -1,13 +1,13 @@
 //! What SQL may do in a replica, beyond `policy`, and which state it leaves in its connection.
 
-use super::text::is_any;
+use crate::sqlite::script::is_any;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization, TransactionOperation};
 
 /// More settings, or longer ones, are not carried to another session.
 const SETTINGS_MAX: usize = 64;
 const SETTING_BYTES_MAX: usize = 256;
 /// The argument of these pragmas is no setting of the connection.
-const STATELESS_PRAGMAS: [&str; 18] = [
+const STATELESS_PRAGMAS: [&str; 17] = [
     "application_id",
     "busy_timeout",
     "foreign_key_check",
@@ -24,17 +24,18 @@ const STATELESS_PRAGMAS: [&str; 18] = [
     "table_info",
     "table_list",
     "table_xinfo",
-    "temp_store",
     "user_version",
 ];
 
-/// A statement of a script that SQLite compiled to nothing, and that the session performs in its place.
+/// A statement that has no effect in SQLite here, and that the session performs in its place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Deferred {
     Begin,
     Commit,
     Rollback,
     ForeignKeys(bool),
+    AutoVacuum(bool),
+    PageSize(usize),
 }
 
 /// The state of a session's authorizer.
@@ -51,6 +52,8 @@ pub(super) struct Rules {
     pub(super) denial: Option<String>,
     /// Pragmas and their values, in the order in which they were set.
     pub(super) settings: Vec<(String, String)>,
+    /// `PRAGMA query_only` has been set, to any value.
+    pub(super) may_be_query_only: bool,
     pub(super) has_temporary: bool,
     /// It has a setting that ends with the next transaction.
     pub(super) has_transient: bool,
@@ -85,6 +88,12 @@ impl Rules {
             ("max_page_count", Some(_)) => "its Database and the ResourceQuota limit its size",
             // Every level is met: the servers sync each commit.
             ("synchronous", Some(_)) => return Some(Authorization::Ignore),
+            // As with `SQLITE_TEMP_STORE=0`, temporary data is in memory until it exceeds the cache.
+            ("temp_store", Some(_)) => return Some(Authorization::Ignore),
+            ("query_only", Some(_)) => {
+                self.may_be_query_only = true;
+                return None;
+            }
             ("foreign_keys", Some(value)) if self.is_in_scripts => {
                 let is_number = value.parse::<u32>().is_ok_and(|number| number != 0);
                 let is_on = is_number || is_any(value, &["on", "yes", "true"]);
@@ -121,6 +130,12 @@ impl Rules {
                     .is_some_and(|of| !is_any(of, &["main"])) =>
                 {
                     self.has_temporary = true;
+                }
+                "page_size" => self.deferred = value.parse().ok().map(Deferred::PageSize),
+                name @ "auto_vacuum" => {
+                    let is_on = is_any(value, &["1", "2", "full", "incremental"]);
+                    self.deferred = Some(Deferred::AutoVacuum(is_on));
+                    self.set(name, Some(value));
                 }
                 name => self.set(name, Some(value)),
             },

@@ -1,5 +1,6 @@
 //! A session's thread: it runs jobs, and after each decides whether it stays with the connection, serves others or closes.
 
+use super::executor::Executor;
 use super::handle::Replica;
 use super::input::{Job, Pinned};
 use super::output::Responder;
@@ -7,7 +8,7 @@ use super::rules::Rules;
 use super::runner::Runner;
 use super::{FILE, Failure, Response, counters};
 use crate::sqlite::database::Database;
-use crate::sqlite::{Location, THREAD_BYTES, disk, memory, policy};
+use crate::sqlite::{Location, THREAD_BYTES, disk, memory, policy, temporary};
 use crate::{Charge, Error, Limits, Unlimited};
 use parking_lot::Mutex;
 use rusqlite::config::DbConfig;
@@ -19,13 +20,12 @@ use std::time::Duration;
 
 /// A session that serves no connection closes after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A transaction without a call for this long is rolled back, because it blocks all other writers.
+/// A transaction without a call for this long is rolled back, because it blocks writers or checkpoints.
 const TRANSACTION_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A session with more memory is not reused. SQLite's default page cache has 2 MB.
 const REUSED_BYTES_MAX: usize = 4 << 20;
 /// The servers make commits durable, and the session runs checkpoints once they have.
-const PRAGMAS: &str =
-    "PRAGMA synchronous = OFF; PRAGMA wal_autocheckpoint = 0; PRAGMA journal_size_limit = 16777216";
+const PRAGMAS: &str = "PRAGMA synchronous = OFF; PRAGMA wal_autocheckpoint = 0; PRAGMA journal_size_limit = 16777216; PRAGMA temp_store = FILE";
 
 /// What a session shares with SQLite's callbacks.
 #[derive(Default)]
@@ -34,6 +34,8 @@ pub(super) struct Hooks {
     pub(super) has_lock: AtomicBool,
     /// A statement that SQLite calls read-only tried to commit without the writer lock, and was rolled back.
     pub(super) lacked_lock: AtomicBool,
+    /// See [`super::readers::Session`].
+    pub(super) is_evicted: Arc<AtomicBool>,
 }
 
 /// Runs `first` and then further jobs, until the session closes.
@@ -44,7 +46,7 @@ pub(super) fn serve(replica: &Arc<Replica>, id: u64, mut first: Job, jobs: &Rece
     let hooks = Arc::new(Hooks::default());
     match open(replica, &hooks, &first) {
         Ok(database) => {
-            let runner = Runner::new(replica, &database, &hooks, &mut lock);
+            let runner = Runner::new(Executor::new((replica, id), &database, &hooks, &mut lock));
             run_jobs(replica, id, runner, first, jobs);
         }
         Err(error) => {
@@ -58,6 +60,7 @@ pub(super) fn serve(replica: &Arc<Replica>, id: u64, mut first: Job, jobs: &Rece
         }
     }
     memory::release_thread();
+    temporary::allow_thread(None);
     drop(registration);
     jobs.try_iter().for_each(|job| replica.refuse(job));
 }
@@ -72,11 +75,20 @@ fn open(replica: &Arc<Replica>, hooks: &Arc<Hooks>, job: &Job) -> Result<Databas
     disk::limit_thread(Some(Box::new(|write| {
         disk::copy_fits(write.file, write.offset + write.bytes).then(|| Box::new(()) as _)
     })));
+    let limited = replica.clone();
+    temporary::allow_thread(Some(temporary::Space {
+        directory: replica.directory.clone(),
+        tenant: job.limits.tenant(),
+        bytes: replica.temporary_bytes.clone(),
+        bytes_max: Box::new(move || limited.temporary_bytes_max()),
+    }));
     let throttle = database.throttle.clone();
+    let stops = [hooks.is_evicted.clone(), replica.is_closed.clone()];
+    throttle.lock().is_stopped =
+        Box::new(move || stops.iter().any(|stop| stop.load(Ordering::SeqCst)));
     throttle.lock().caller = job.caller.clone();
     let connection = &mut database.connection;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
-    connection.execute_batch(PRAGMAS)?;
     if !counters::install(connection) {
         return Err(Error::Memory("out of memory".into()));
     }
@@ -100,6 +112,9 @@ fn open(replica: &Arc<Replica>, hooks: &Arc<Hooks>, job: &Job) -> Result<Databas
             decision
         })
     }))?;
+    hooks.rules.lock().is_trusted = true;
+    connection.execute_batch(PRAGMAS)?;
+    hooks.rules.lock().is_trusted = false;
     Ok(database)
 }
 
@@ -142,7 +157,7 @@ fn run_jobs(
                 None
             }
         };
-        _in_use = state.has_temporary.then(|| replica.enter());
+        _in_use = (state.has_temporary || state.in_transaction).then(|| replica.enter());
         let patience = match (is_pinned, state.in_transaction) {
             (true, true) => TRANSACTION_IDLE_TIMEOUT,
             (true, false) => Duration::MAX,

@@ -1,37 +1,7 @@
 //! What can be told about a call from its SQL, without a database.
 
 use super::Work;
-
-/// The tokens of `sql`, without comments. Numbers and operators may be split (<https://www.sqlite.org/lang.html>).
-fn tokens(mut sql: &str) -> impl Iterator<Item = &str> {
-    let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '$' || !c.is_ascii();
-    std::iter::from_fn(move || {
-        loop {
-            sql = sql.trim_ascii_start();
-            let through = |start: usize, end: &str| {
-                let found = sql[start..].find(end);
-                found.map_or(sql.len(), |at| start + at + end.len())
-            };
-            let (length, is_comment) = match sql.as_bytes() {
-                [] => return None,
-                [b'-', b'-', ..] => (through(2, "\n"), true),
-                [b'/', b'*', ..] => (through(2, "*/"), true),
-                [b'\'' | b'"' | b'`', ..] => (through(1, &sql[..1]), false),
-                [b'[', ..] => (through(1, "]"), false),
-                _ => (sql.find(|c| !is_word(c)).unwrap_or(sql.len()).max(1), false),
-            };
-            let token;
-            (token, sql) = sql.split_at(length);
-            if !is_comment {
-                return Some(token);
-            }
-        }
-    })
-}
-
-pub(super) fn is_any(token: &str, words: &[&str]) -> bool {
-    words.iter().any(|word| word.eq_ignore_ascii_case(token))
-}
+use crate::sqlite::script::{is_any, tokens};
 
 const WRITES: [&str; 4] = ["insert", "update", "delete", "replace"];
 
@@ -56,8 +26,24 @@ pub(super) fn may_vacuum(sql: &str) -> bool {
     contains(sql, &["vacuum"])
 }
 
-pub(super) fn is_only_vacuum(sql: &str) -> bool {
-    starts_with(sql, &["vacuum"]) && is_single(sql)
+/// Whether a statement is one of these pragmas, with or without a schema.
+pub(super) fn is_pragma(sql: &str, names: &[&str]) -> bool {
+    starts_with(sql, &["pragma"]) && contains(sql, names)
+}
+
+/// Whether the statements are `VACUUM` and its settings, which cannot run in a transaction.
+pub(super) fn is_only_vacuum<'a>(statements: impl Iterator<Item = &'a str>) -> bool {
+    let mut rest = statements.filter(|sql| !is_pragma(sql, &["auto_vacuum", "page_size"]));
+    rest.next().is_some_and(|sql| starts_with(sql, &["vacuum"])) && rest.next().is_none()
+}
+
+/// `false` if a statement of a script is meant to write.
+pub(super) fn may_only_read(sql: &str) -> bool {
+    starts_with(sql, &["select", "values", "with", "explain", "pragma"])
+        || starts_with(
+            sql,
+            &["begin", "commit", "end", "rollback", "savepoint", "release"],
+        )
 }
 
 /// A call that only ends a transaction.
@@ -74,7 +60,7 @@ impl Work {
     pub(super) fn starts_with_write(&self) -> bool {
         match self {
             Self::Sql(sql, _) => starts_with(sql, &WRITES) || starts_with(sql, &["begin"]),
-            Self::Scripts(_) => true,
+            Self::Scripts(_) => false,
         }
     }
 

@@ -1,6 +1,7 @@
 //! Reads committed pages from SQLite's write-ahead log (<https://www.sqlite.org/fileformat2.html#walformat>).
 
 use super::gate::Batch;
+use crate::sqlite::disk;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -75,6 +76,16 @@ impl Wal {
     /// The size of a page.
     pub fn page_bytes(&self) -> usize {
         self.page_bytes
+    }
+
+    /// The size of the file, which can exceed that of its current frames.
+    pub(super) fn file_bytes(&self) -> u64 {
+        self.file.metadata().map_or(0, |file| file.len())
+    }
+
+    /// The free space on its disk.
+    pub(super) fn free_bytes(&self) -> u64 {
+        disk::free_bytes(&self.file)
     }
 
     /// The position after the first `frames` frames. No other session may write meanwhile.

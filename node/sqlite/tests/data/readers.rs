@@ -1,0 +1,62 @@
+//! Readers do not block writers.
+
+use crate::cluster::{Cluster, ENDLESS};
+
+const COUNT: &str = "SELECT count(*) FROM t";
+const INSERT: &str = "INSERT INTO t VALUES (1)";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_only_transaction_keeps_its_snapshot_and_cannot_write_on_it_later() {
+    let cluster = Cluster::start().await;
+    let (a, b) = (cluster.node("a"), cluster.node("b"));
+    let writer = a.open("db");
+    writer.run("CREATE TABLE t (a)").await;
+    for (node, begin) in [
+        (&a, "PRAGMA query_only = ON; BEGIN"),
+        (&b, "BEGIN; PRAGMA query_only = 1"),
+    ] {
+        let (reader, rows) = (node.open("db"), writer.number(COUNT).await);
+        reader.run(begin).await;
+        assert_eq!(reader.number(COUNT).await, rows);
+        reader.fails(INSERT, "readonly").await;
+        writer.run(INSERT).await;
+        assert_eq!(reader.number(COUNT).await, rows);
+        reader.run("PRAGMA query_only = OFF").await;
+        reader.fails(INSERT, "locked").await;
+        reader.run("COMMIT").await;
+        reader.run(INSERT).await;
+        assert_eq!(writer.number(COUNT).await, rows + 2);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_takes_the_writer_lock_only_if_it_writes() {
+    let cluster = Cluster::start().await;
+    let (a, b) = (cluster.node("a"), cluster.node("b"));
+    let db = a.open("db");
+    db.run("CREATE TABLE t (a); CREATE VIRTUAL TABLE words USING fts4 (a)")
+        .await;
+    db.run("INSERT INTO words VALUES ('one'); INSERT INTO words VALUES ('two')")
+        .await;
+    db.run("BEGIN IMMEDIATE").await;
+    b.execute(&["BEGIN; PRAGMA integrity_check; COMMIT", COUNT])
+        .await
+        .unwrap();
+    db.run("COMMIT").await;
+    let writes = async {
+        for write in [
+            "PRAGMA user_version = 7",
+            "BEGIN; WITH n AS (SELECT 1) INSERT INTO t SELECT * FROM n; COMMIT",
+            "SELECT optimize(words) FROM words LIMIT 1",
+        ] {
+            b.execute(&[COUNT, write]).await.unwrap();
+        }
+    };
+    tokio::select! {
+        ended = a.execute(&[ENDLESS]) => panic!("{ended:?}"),
+        () = writes => {}
+    }
+    a.manager.stop().await;
+    let all = "SELECT sum(user_version) FROM pragma_user_version, t, words_segdir";
+    assert_eq!(b.open("db").number(all).await, 7);
+}
