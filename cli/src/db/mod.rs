@@ -2,6 +2,14 @@
 
 pub(crate) mod client;
 mod command;
+mod deletion;
+mod dump;
 mod file;
+pub(crate) mod history;
+mod list;
+pub(crate) mod migrations;
+mod restore;
+mod session;
+mod transfer;
 
 pub(crate) use command::{DbArgs, run};

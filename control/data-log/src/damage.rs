@@ -11,12 +11,16 @@ use raft_store::{FileId, KeyRange, KeyValue, OpenError, RangeRequest, RangeRespo
 use crate::directory::Directory;
 use crate::health::{Damage, Subject};
 use crate::log::file_error;
+use crate::records::history::{DELETED_OBJECTS, HISTORIES, History};
 use crate::records::{self, DATABASES, Database, GARBAGE, OBJECTS, Object, UPLOADS};
 
 type Keys<'a> = &'a dyn Fn(&RangeRequest) -> Result<RangeResponse, raft_store::Error>;
 
-/// What each file holds; `None` for one that waits for its removal.
+/// What each file holds; `None` for history, and for one that waits for its removal.
 pub(crate) type Subjects = BTreeMap<FileId, Option<Subject>>;
+
+/// Subjects, and the [`histories_position`] for which they hold.
+pub(crate) type Known = (Subjects, (usize, u64));
 
 /// The error for a failed read. Without an intact copy, neither a retry nor another server can help.
 pub(crate) fn read_error(subject: Subject, error: io::Error) -> Error {
@@ -37,7 +41,8 @@ fn files_of(prefix: &str, record: &KeyValue) -> Result<Vec<FileId>, Error> {
             let Database { file, journal, .. } = records::decode(record.value.clone())?;
             vec![file, journal.unwrap_or_default().file]
         }
-        OBJECTS => vec![records::decode::<Object>(record.value.clone())?.file],
+        HISTORIES => records::decode::<History>(record.value.clone())?.files(),
+        OBJECTS | DELETED_OBJECTS => vec![records::decode::<Object>(record.value.clone())?.file],
         _ => return Ok(vec![records::file_of_key(&record.key)?]),
     };
     Ok(ids.iter().flat_map(|id| records::file_id(id)).collect())
@@ -50,7 +55,14 @@ pub(crate) fn subjects(
 ) -> Result<Subjects, raft_store::Error> {
     let mut found = Subjects::new();
     // In the order in which a file moves between the records.
-    for prefix in [UPLOADS, DATABASES, OBJECTS, GARBAGE] {
+    for prefix in [
+        UPLOADS,
+        DATABASES,
+        OBJECTS,
+        GARBAGE,
+        HISTORIES,
+        DELETED_OBJECTS,
+    ] {
         if files.is_empty() {
             break;
         }
@@ -75,9 +87,29 @@ pub(crate) fn files(store: &Store) -> BTreeMap<FileId, bool> {
     files
 }
 
+/// Changes with any history's record.
+fn histories_position(store: &Store) -> (usize, u64) {
+    let all = store.read_local(&RangeRequest::new(KeyRange::prefix(HISTORIES)));
+    let all = all.map(|found| found.kvs).unwrap_or_default();
+    (
+        all.len(),
+        all.iter()
+            .map(|record| record.mod_revision)
+            .max()
+            .unwrap_or(0),
+    )
+}
+
 /// A member's damage. `known` caches the subjects between calls.
-pub(crate) fn list(store: &Store, known: &mut Subjects) -> Vec<Damage> {
+pub(crate) fn list(store: &Store, (known, position): &mut Known) -> Vec<Damage> {
     let files = files(store);
+    if files.is_empty() {
+        return Vec::new();
+    }
+    // A replaced or deleted database's files become history, and may return.
+    if std::mem::replace(position, histories_position(store)) != *position {
+        known.clear();
+    }
     known.retain(|file, _| files.contains_key(file));
     let new = files
         .keys()

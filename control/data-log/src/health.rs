@@ -27,6 +27,10 @@ pub struct Health {
     pub damage: Vec<Damage>,
     /// The background check of this server's copy.
     pub scrub: ScrubProgress,
+    /// Why the cluster keeps no history.
+    pub history_off: Option<String>,
+    /// Within the last hour, this server has removed history or deleted databases for lack of space.
+    pub is_history_shortened: bool,
 }
 
 /// The state of a server's member.

@@ -7,14 +7,17 @@
 //!
 //! | Modules | Responsibility |
 //! | --- | --- |
+//! | `restored` | One database from a backup |
 //! | `service`, `transfer` | Calls from nodes and administration; export and import |
 //! | `supervisor`, `inbox`, `usage`, `events` | Runs this server's member of the group; the bytes of each namespace; the event dispatcher's records and files |
+//! | `history` | Records history, reads past contents, and bounds both it and deleted databases |
 //! | `scrub`, `damage` | Checks and repairs in the background; what damaged files hold |
 //! | `log`, `space`, `metrics` | Runs decisions against the store; free disk space; metrics |
 //! | `decide`, `membership` | Pure decisions about databases, and about the group's members |
-//! | `content` | Handles of objects' content |
+//! | `content`, `undo`, `blob_archive` | Handles of objects' content; the formats of history and of exported blobs |
 //! | `records`, `catalog`, `directory`, `health` | The stored records; what is needed from the API; the files on a server; the state of its copy |
 
+mod blob_archive;
 mod catalog;
 mod content;
 mod damage;
@@ -22,19 +25,23 @@ mod decide;
 mod directory;
 mod events;
 mod health;
+mod history;
 mod inbox;
 mod log;
 mod membership;
 mod metrics;
 mod records;
+mod restored;
 mod scrub;
 mod service;
 mod space;
 mod supervisor;
 mod transfer;
+mod undo;
 mod usage;
 
-pub use catalog::{Catalog, Limits};
+pub use blob_archive::check_blob_archive;
+pub use catalog::{Catalog, Limits, Origin, Retention};
 pub use damage::check;
 pub use directory::{DIRECTORY, force_new, restore, set_aside};
 pub use events::{EventChanges, EventFiles, EventLog};
@@ -42,5 +49,6 @@ pub use health::{Damage, Health, MemberHealth, MemberState, ScrubProgress, Subje
 pub use membership::departure::Departure;
 pub use membership::offline::exists_in_cluster;
 pub use raft_store::{FileId, FileOp};
-pub use service::{Service, Summary};
+pub use restored::export_restored;
+pub use service::{DeletedSummary, HistorySummary, Restored, Service, Summary};
 pub use supervisor::{Config, Supervisor};

@@ -6,11 +6,16 @@
 //! o/NAMESPACE/NAME/LENGTH CONTAINER OBJECT Object; LENGTH is that of CONTAINER, in two bytes
 //! u/NAMESPACE/NAME/FILE                    Upload
 //! g/TIME FILE                              Garbage: the content of a replaced object, to be removed after TIME
+//! h/NAMESPACE/NAME/ID                      History, also of a deleted database
+//! x/c/ID/.., x/o/ID/..                     Container and Object of a deleted blob store
+//! history                                  empty: all servers keep history
 //! full/MEMBER                              empty: this member's disk is nearly full
 //! free/MEMBER                              Space: what this member's disk can still take
 //! e/writer                                 Writer
 //! e/r/NAME                                 a record of the event dispatcher, which defines it
 //! ```
+
+pub(crate) mod history;
 
 use bytes::Bytes;
 use euston_data::log::ObjectName;
@@ -69,6 +74,17 @@ pub(crate) struct Database {
     /// The secret of [`crate::content`]. It is created with the first handle.
     #[prost(bytes = "bytes", tag = "12")]
     pub(crate) content_key: Bytes,
+    #[prost(message, optional, tag = "13")]
+    pub(crate) history: Option<history::Head>,
+    /// The deleted blob store to which the entries are being moved.
+    #[prost(fixed64, optional, tag = "14")]
+    pub(crate) outgoing: Option<u64>,
+    /// The deleted blob store whose entries are then moved here.
+    #[prost(fixed64, optional, tag = "15")]
+    pub(crate) incoming: Option<u64>,
+    /// See [`crate::decide::takeover`].
+    #[prost(bytes = "bytes", tag = "16")]
+    pub(crate) challenge: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]

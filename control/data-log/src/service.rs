@@ -1,5 +1,9 @@
 //! Calls from nodes, and the administration of databases. Every server can serve all of them.
 
+mod blob_transfer;
+mod deleted;
+mod history;
+mod ownership;
 mod report;
 mod servers;
 
@@ -18,9 +22,12 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::catalog::Catalog;
-use crate::damage::Subjects;
+use crate::damage::Known;
+use crate::decide::history::Recorder;
 use crate::decide::{self, Capacity, Transaction, blobs, removal, sqlite, uploads};
 use crate::events::EventLog;
+use crate::history::disk::Shortened;
+use crate::history::recording::{self, Recent};
 use crate::log::{self, store_error};
 use crate::membership::{Group, Roster, plan};
 use crate::metrics::Metrics;
@@ -29,6 +36,9 @@ use crate::scrub::Scrub;
 use crate::supervisor::{Member, Supervisor};
 use crate::usage::Usage;
 use crate::{space, transfer};
+
+pub use deleted::DeletedSummary;
+pub use history::{HistorySummary, Restored};
 
 /// How long a call waits for this server's member to start.
 const START_WAIT: Duration = Duration::from_secs(2);
@@ -49,7 +59,9 @@ struct Inner {
     usage: std::sync::Mutex<Usage>,
     metrics: Metrics,
     scrub: Arc<Scrub>,
-    subjects: std::sync::Mutex<Subjects>,
+    subjects: std::sync::Mutex<Known>,
+    shortened: Arc<Shortened>,
+    recent: Recent,
 }
 
 /// A database as the log has it.
@@ -103,7 +115,7 @@ impl Service {
         Self::of(
             Some(control),
             supervisor.member.subscribe(),
-            supervisor.scrub.clone(),
+            (supervisor.scrub.clone(), supervisor.shortened.clone()),
             free_bytes,
             catalog,
         )
@@ -115,7 +127,7 @@ impl Service {
         Self::of(
             None,
             member,
-            Arc::default(),
+            Default::default(),
             Arc::new(u64::MAX.into()),
             catalog,
         )
@@ -124,7 +136,7 @@ impl Service {
     fn of(
         control: Option<Store>,
         member: watch::Receiver<Member>,
-        scrub: Arc<Scrub>,
+        (scrub, shortened): (Arc<Scrub>, Arc<Shortened>),
         free_bytes: Arc<AtomicU64>,
         catalog: Arc<dyn Catalog>,
     ) -> Self {
@@ -137,6 +149,8 @@ impl Service {
             usage: std::sync::Mutex::default(),
             metrics: Metrics::new(),
             scrub,
+            shortened,
+            recent: Recent::default(),
             subjects: std::sync::Mutex::default(),
         }))
     }
@@ -288,10 +302,11 @@ impl Service {
                 let store = self.store().await?;
                 let capacity = self.capacity(&store, name).await?;
                 let confirm = |tx: &mut Transaction| {
-                    let database = sqlite::owned(tx, name, &call.token)?;
+                    let mut database = sqlite::owned(tx, name, &call.token)?;
+                    decide::takeover::respond(tx, name, &mut database);
                     Ok(sqlite::confirmation(&database, &capacity))
                 };
-                log::read(&store, confirm).await
+                log::update(&store, confirm).await
             }
             Call::Release(call) => {
                 let Some(store) = self.store_if_created().await? else {
@@ -347,6 +362,7 @@ impl Service {
             }
         }
         let store = self.open(name, Kind::SQLite).await?;
+        let call = &ownership::remove_silent_owner(&store, name, node, call).await?;
         let (capacity, tokens) = (
             self.capacity(&store, name).await?,
             [random_id(), random_id()],
@@ -365,13 +381,20 @@ impl Service {
             false => transfer::check_journal(&store, name, call).await?,
         };
         let capacity = self.capacity(&store, name).await?;
-        let commit = |tx: &mut Transaction| sqlite::commit(tx, name, call, journal_size, &capacity);
+        let (retention, mut saved) = (
+            self.retention(&store, name).await?,
+            self.0.recent.take(name),
+        );
+        let commit = |tx: &mut Transaction, recorder: &mut Recorder| {
+            sqlite::commit(tx, name, call, journal_size, &capacity, recorder)
+        };
         let reply = loop {
-            match log::update(&store, commit).await? {
+            match recording::update(&store, name, retention, &mut saved, commit).await? {
                 Some(reply) => break reply,
                 None => transfer::apply_journal(&store, name).await?,
             }
         };
+        self.0.recent.put(name, saved);
         // The commit is durable. If this fails, the next call continues it.
         if !call.upload.is_empty()
             && let Err(error) = transfer::apply_journal(&store, name).await
@@ -433,7 +456,7 @@ impl Service {
     }
 
     /// Deletes a database if it exists and `confirm` then returns true. Afterwards no node serves its data. One that is created
-    /// after `confirm` has begun is not deleted, however long the caller is paused.
+    /// after `confirm` has begun is not deleted, however long the caller is paused. The content is kept for its retention.
     pub async fn delete_if(
         &self,
         name: &Name,
@@ -447,7 +470,15 @@ impl Service {
             return Ok(());
         };
         tracing::info!(database = %name, "deleting the content of a database");
-        if log::update(&store, |tx| removal::begin_deletion(tx, name, created)).await? {
+        let (change, origin) = (
+            recording::change(self.retention(&store, name).await?),
+            self.0.catalog.origin(name).await?,
+        );
+        if log::update(&store, |tx| {
+            removal::begin_deletion(tx, name, created, (&change, &origin))
+        })
+        .await?
+        {
             sleep(TAKEOVER_WAIT).await;
         }
         while log::update(&store, |tx| removal::continue_deletion(tx, name)).await? {}
@@ -478,6 +509,19 @@ impl Service {
         size: u64,
         content: BoxStream<'static, Result<Bytes, Error>>,
     ) -> Result<(), Error> {
+        Box::pin(self.replace(name, may_replace, (size, content), None))
+            .await
+            .map(drop)
+    }
+
+    /// See [`sqlite::replace`]. Returns the time that undoes it.
+    async fn replace(
+        &self,
+        name: &Name,
+        may_replace: bool,
+        (size, content): (u64, BoxStream<'static, Result<Bytes, Error>>),
+        restored: Option<u64>,
+    ) -> Result<Option<u64>, Error> {
         let store = self.create_log().await?;
         let capacity = self.capacity(&store, name).await?;
         let exists = log::read(&store, |tx| {
@@ -494,22 +538,46 @@ impl Service {
             if !exists {
                 self.0.catalog.admit(name, Kind::SQLite).await?;
             }
-            let capacity = capacity_now().await?;
-            log::update(&store, |tx| {
-                sqlite::replace(tx, name, &file, may_replace, &capacity)
-            })
-            .await
-        };
-        match replace.await {
-            Ok(true) => sleep(TAKEOVER_WAIT).await,
-            Ok(false) => {}
-            Err(error) => {
-                // Otherwise it expires.
-                drop(transfer::abort(&store, name, &file).await);
-                return Err(error);
+            let attempt = || async {
+                let retention = match transfer::apply_journal(&store, name).await {
+                    Ok(()) => self.retention(&store, name).await?,
+                    Err(error) if error.is_transient() => return Err(error),
+                    // The last commit is damaged, so there is no content to keep.
+                    Err(_) => None,
+                };
+                let capacity = capacity_now().await?;
+                log::update(&store, |tx| {
+                    sqlite::replace(
+                        tx,
+                        name,
+                        &file,
+                        may_replace,
+                        &capacity,
+                        (&recording::change(retention), restored),
+                    )
+                })
+                .await
+            };
+            // Once more, as for each part of the upload. The first error may have left the outcome open.
+            match attempt().await {
+                Err(error) if error.is_transient() => attempt().await.map_err(|next| {
+                    if matches!(next, Error::Unknown(_)) {
+                        next
+                    } else {
+                        error
+                    }
+                }),
+                replaced => replaced,
             }
+        };
+        let replaced = replace.await;
+        match replaced {
+            Ok((true, _)) => sleep(TAKEOVER_WAIT).await,
+            Ok((false, _)) => {}
+            // Otherwise it expires.
+            Err(_) => drop(transfer::abort(&store, name, &file).await),
         }
-        Ok(())
+        replaced.map(|(_, undo)| undo)
     }
 
     /// Whether the event dispatcher has stored anything.

@@ -13,7 +13,7 @@ use crate::records;
 const RESERVED_BYTES: u64 = 512 << 20;
 const RESERVED_INODES: u64 = 10_000;
 /// The records of databases and objects are in memory. Beyond this size, nothing grows.
-const RECORD_BYTES_MAX: u64 = 1 << 30;
+pub(crate) const RECORD_BYTES_MAX: u64 = 1 << 30;
 
 /// An amount of each resource that data needs.
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -76,6 +76,12 @@ pub(crate) fn measure(dir: &Path) -> std::io::Result<Space> {
     })
 }
 
+/// The size of the file system of `dir`.
+pub(crate) fn disk_bytes(dir: &Path) -> std::io::Result<u64> {
+    let found = rustix::fs::statvfs(dir)?;
+    Ok(found.f_blocks.saturating_mul(found.f_frsize))
+}
+
 /// The bytes of [`measure`].
 pub(crate) fn free_bytes(dir: &Path) -> std::io::Result<u64> {
     Ok(measure(dir)?.bytes)
@@ -99,6 +105,16 @@ pub(crate) fn is_marked_full(store: &Store, member: u64) -> bool {
     store
         .read_local(&request)
         .is_ok_and(|found| found.count > 0)
+}
+
+pub(crate) fn is_voter_full(store: &Store) -> bool {
+    let votes = |id| {
+        store
+            .members()
+            .iter()
+            .any(|one| one.id == id && !one.learner)
+    };
+    reachable(store).any(|id| is_marked_full(store, id) && votes(id))
 }
 
 /// The free space of the fullest server, given the bytes that are free on this one.

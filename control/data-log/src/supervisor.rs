@@ -13,12 +13,13 @@ use euston_data::log::CHUNK_BYTES;
 use raft_store::{KeyRange, OpenError, Start, StopCause, Store, Txn};
 use raft_store_peer::{PeerError, PeerNetwork, SharedPort};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::decide::removal;
 use crate::directory::{Directory, Identity};
 use crate::health::MemberState;
+use crate::history::disk::{Kept, Shortened};
 use crate::log::{self, blocking};
 use crate::membership::plan::{self, Change, Step};
 use crate::membership::{self, Group, Roster, Stage};
@@ -27,6 +28,10 @@ use crate::{inbox, space};
 
 /// Between checks of the membership, the disk and expired files.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// How long the removal of history may delay the report of a full disk.
+const RECLAIM_MAX: Duration = Duration::from_secs(2);
+/// A large file's blocks are freed in the background.
+const RECLAIM_PAUSE: Duration = Duration::from_millis(50);
 /// Between attempts to become a voter.
 const PROMOTION_RETRY: Duration = Duration::from_millis(50);
 /// The pause after a failure doubles up to this.
@@ -51,9 +56,10 @@ pub(crate) type Member = Result<Store, (MemberState, String)>;
 pub struct Supervisor {
     pub(crate) control: Store,
     pub(crate) member: watch::Sender<Member>,
-    /// See [`space::free_bytes`].
+    /// See [`space::free_bytes`]. It includes what history takes.
     pub(crate) free_bytes: Arc<AtomicU64>,
     pub(crate) scrub: Arc<Scrub>,
+    pub(crate) shortened: Arc<Shortened>,
     directory: Directory,
     port: Option<SharedPort>,
 }
@@ -89,6 +95,7 @@ impl Supervisor {
             member: watch::Sender::new(starting()),
             free_bytes: Arc::default(),
             scrub: Arc::default(),
+            shortened: Arc::default(),
             directory: Directory::in_data_dir(&config.data_dir),
             port: config.port,
         };
@@ -254,7 +261,8 @@ impl Supervisor {
             tick: 2 * control.tick,
             snapshot_log_bytes: control.snapshot_log_bytes,
             election_timeout: control.election_timeout.max(Some(election_timeout)),
-            request_bytes_max: 2 * CHUNK_BYTES,
+            // A commit, and what it overwrites.
+            request_bytes_max: 3 * CHUNK_BYTES,
             // Nothing reads old revisions.
             history_revisions_max: 4096,
             history_bytes_max: 8 << 20,
@@ -274,7 +282,9 @@ impl Supervisor {
         if let Some(Err(error)) = network.map(|network| network.serve(inbox)) {
             return error.into();
         }
-        self.measure_disk().await;
+        if let (Some((free, _)), _) = self.measure_disk().await {
+            self.free_bytes.store(free.bytes, Ordering::Relaxed);
+        }
         let before = self.member.send_replace(Ok(store.clone()));
         let has_failed = matches!(before, Err((MemberState::Failed, _)));
         tokio::select! {
@@ -381,16 +391,21 @@ impl Supervisor {
         self.control.txn(txn).await.map(|_| true)
     }
 
-    /// The free space, and [`Directory::is_incomplete`].
-    async fn measure_disk(&self) -> (Option<space::Space>, bool) {
+    /// The free space with the disk's size, and [`Directory::is_incomplete`].
+    async fn measure_disk(&self) -> (Option<(space::Space, u64)>, bool) {
         let directory = self.directory.clone();
-        match blocking(move || Ok((space::measure(directory.path())?, directory.is_incomplete())))
-            .await
+        match blocking(move || {
+            Ok((
+                (
+                    space::measure(directory.path())?,
+                    space::disk_bytes(directory.path())?,
+                ),
+                directory.is_incomplete(),
+            ))
+        })
+        .await
         {
-            Ok((free, is_incomplete)) => {
-                self.free_bytes.store(free.bytes, Ordering::Relaxed);
-                (Some(free), is_incomplete)
-            }
+            Ok((free, is_incomplete)) => (Some(free), is_incomplete),
             Err(error) => {
                 tracing::warn!(%error, "cannot measure the free disk space");
                 (None, error.kind() == io::ErrorKind::NotFound)
@@ -398,9 +413,27 @@ impl Supervisor {
         }
     }
 
+    /// Removes history while the disk needs that, and returns the space that data can use.
+    async fn reclaim(
+        &self,
+        store: &Store,
+        kept: &mut Kept,
+        mut measured: (space::Space, u64),
+    ) -> space::Space {
+        let deadline = Instant::now() + RECLAIM_MAX;
+        while Instant::now() < deadline
+            && kept.give_way(store, measured.0, measured.1).await == Ok(true)
+        {
+            self.shortened.record();
+            sleep(RECLAIM_PAUSE).await;
+            measured = self.measure_disk().await.0.unwrap_or(measured);
+        }
+        kept.added_to(measured.0)
+    }
+
     /// Publishes the state of the disk, and on the leader removes expired files. Returns if the member's files disappear.
     async fn maintain(&self, store: &Store) -> Failure {
-        let mut was_incomplete = false;
+        let (mut was_incomplete, mut kept) = (false, Kept::default());
         loop {
             // Twice, because installing a snapshot renames a directory.
             let (free, is_incomplete) = self.measure_disk().await;
@@ -408,10 +441,12 @@ impl Supervisor {
                 let dir = self.directory.path().display();
                 return io::Error::other(format!("a part of {dir} has disappeared")).into();
             }
-            if let Some(free) = free
-                && let Err(error) = space::publish(store, free).await
-            {
-                tracing::debug!(%error, "cannot publish the state of the disk");
+            if let Some(measured) = free {
+                let free = Box::pin(self.reclaim(store, &mut kept, measured)).await;
+                self.free_bytes.store(free.bytes, Ordering::Relaxed);
+                if let Err(error) = space::publish(store, free).await {
+                    tracing::debug!(%error, "cannot publish the state of the disk");
+                }
             }
             let is_leader = store.leader() == Some(store.status().member_id);
             if !is_leader || log::update(store, removal::collect_garbage).await != Ok(true) {

@@ -13,19 +13,21 @@ use futures::{StreamExt, TryStreamExt};
 use raft_store::{FileId, Store};
 use tokio::time::timeout;
 
+use crate::decide::history::Saved;
 use crate::decide::{self, Capacity, Transaction, sqlite, uploads};
 use crate::health::Subject;
+use crate::history::recording;
 use crate::log::{self, blocking};
 use crate::records::{self, Database, Journal, Upload};
 use crate::{content, damage};
 
 /// How long an import may wait for its next bytes.
-const STALL_MAX: Duration = Duration::from_secs(60);
+pub(crate) const STALL_MAX: Duration = Duration::from_secs(60);
 const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
 
-type Content = BoxStream<'static, Result<Bytes, Error>>;
+pub(crate) type Content = BoxStream<'static, Result<Bytes, Error>>;
 
-fn read_error(name: &Name) -> impl Fn(io::Error) -> Error + use<> {
+pub(crate) fn read_error(name: &Name) -> impl Fn(io::Error) -> Error + use<> {
     let subject = Subject::Database(name.clone());
     move |error| damage::read_error(subject.clone(), error)
 }
@@ -79,7 +81,12 @@ pub(crate) async fn read_database(
         apply_journal(store, name).await?;
     }
     let file = records::file_id(&database.file)?;
-    let read = read_file(store, file, call.offset, call.length).await;
+    // History can make the file longer than the database.
+    let length = database
+        .size
+        .saturating_sub(call.offset)
+        .min(call.length.into());
+    let read = read_file(store, file, call.offset, length as u32).await;
     // Another owner may have changed the file meanwhile.
     log::read_local(store, owned)?;
     read.map_err(read_error(name))
@@ -101,7 +108,7 @@ pub(crate) async fn read_object(
 }
 
 /// Reads the header at `position` of a journal that has `size` bytes, for a database of `database_size` bytes.
-fn read_header(
+pub(crate) fn read_header(
     input: &mut impl Read,
     position: u64,
     size: u64,
@@ -175,6 +182,7 @@ pub(crate) async fn apply_journal(store: &Store, name: &Name) -> Result<(), Erro
         Ok(database.and_then(|database| Some((database.journal?, database.size))))
     };
     log::barrier(store).await?;
+    let mut saved = Saved::default();
     while let Some((journal, size)) = log::read_local(store, pending)? {
         let (reader, read) = (store.clone(), journal.clone());
         let (extents, end) = match blocking(move || next_extents(&reader, &read, size)).await {
@@ -182,8 +190,8 @@ pub(crate) async fn apply_journal(store: &Store, name: &Name) -> Result<(), Erro
             Err(_) if log::read_local(store, pending)? != Some((journal.clone(), size)) => continue,
             Err(error) => return Err(read_error(name)(error)),
         };
-        log::update(store, |tx| {
-            sqlite::apply_journal(tx, name, &journal, &extents, end)
+        recording::update(store, name, None, &mut saved, |tx, recorder| {
+            sqlite::apply_journal(tx, name, &journal, &extents, end, recorder)
         })
         .await?;
     }
@@ -191,12 +199,13 @@ pub(crate) async fn apply_journal(store: &Store, name: &Name) -> Result<(), Erro
 }
 
 pub(crate) async fn export(store: &Store, name: &Name) -> Result<(u64, Content), Error> {
-    let view = loop {
+    let (view, size) = loop {
         apply_journal(store, name).await?;
         let database = log::read_local(store, |tx| decide::existing(tx, name, Kind::SQLite))?;
         let file = records::file_id(&database.file)?;
-        let select = |value: &Bytes| {
+        let select = |value: &Bytes, size: &mut u64| {
             let database: Database = records::decode(value.clone()).ok()?;
+            *size = database.size;
             let file = records::file_id(&database.file).ok();
             file.filter(|_| database.journal.is_none())
         };
@@ -204,17 +213,27 @@ pub(crate) async fn export(store: &Store, name: &Name) -> Result<(u64, Content),
         let view = blocking(move || {
             // A response that has begun cannot state why it fails.
             check_known_damage(&store, file)?;
-            store.view_file(key, select)
+            let mut size = 0;
+            let view = store.view_file(key, |value| select(value, &mut size))?;
+            Ok(view.map(|view| (view, size)))
         })
         .await;
         if let Some(view) = view.map_err(read_error(name))? {
             break view;
         }
     };
-    let size = view.size();
-    let chunks = stream::try_unfold(view, |mut view| async move {
-        let next = blocking(move || Ok(view.next().transpose()?.map(|chunk| (chunk, view))));
-        next.await
+    let chunks = stream::try_unfold((view, size), |(mut view, left)| {
+        blocking(move || {
+            let chunk = if left > 0 {
+                view.next().transpose()?
+            } else {
+                None
+            };
+            Ok(chunk.map(|chunk| {
+                let length = left.min(chunk.len() as u64);
+                (chunk.slice(..length as usize), (view, left - length))
+            }))
+        })
     });
     Ok((size, chunks.map_err(read_error(name)).boxed()))
 }

@@ -20,6 +20,9 @@ pub(crate) struct Local {
     /// The ID of another cluster whose servers call this one.
     pub(crate) other_cluster: Option<u64>,
     pub(crate) damage: Vec<Damage>,
+    /// Why databases have no history.
+    pub(crate) history_off: Option<String>,
+    pub(crate) is_history_shortened: bool,
     pub(crate) images: Option<Images>,
     pub(crate) disk: Option<Disk>,
     pub(crate) certificates_expire: Option<Timestamp>,
@@ -155,6 +158,8 @@ pub(crate) struct Servers {
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct NodeReport {
     pub(crate) workloads: Vec<Traffic>,
+    /// The nodes whose databases it cannot reach.
+    pub(crate) unreachable_owners: Vec<String>,
     pub(crate) disk: Option<Disk>,
     pub(crate) certificates_expire: Option<Timestamp>,
 }

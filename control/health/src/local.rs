@@ -65,6 +65,7 @@ impl Sources {
             .ok()
             .and_then(Result::ok)
             .filter(|one| one.is_current);
+        let data = self.data.health().unwrap_or_default();
         Local {
             id: self.store.status().member_id,
             store,
@@ -76,6 +77,8 @@ impl Sources {
                 .any(|(_, alarm)| *alarm == Alarm::NoSpace),
             other_cluster: (self.other_cluster)(),
             damage,
+            history_off: data.history_off,
+            is_history_shortened: data.is_history_shortened,
             images: inventory.map(|inventory| images(&inventory.missing)),
             disk,
             certificates_expire: self.certificates_expire(),

@@ -29,7 +29,7 @@ pub(super) enum Storage<'a> {
 /// Dropping it kills the processes.
 pub(super) struct Group {
     pub(super) client: Client,
-    servers: Servers,
+    pub(super) servers: Servers,
     pods: usize,
 }
 

@@ -1,7 +1,9 @@
 //! SQLite on a claim and replicated, on three servers and two agents, beside dqlite.
 
 mod dqlite;
+mod dumps;
 mod group;
+mod history;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -66,6 +68,12 @@ enum Case {
     Idle,
     /// The time without writes after the owner is killed
     Failover,
+    /// Inserts with and without history
+    History,
+    /// The size of history, and the restore of 100 MiB
+    Restore,
+    /// The CPU time of `db execute` and `db import` for a dump, beside `sqlite3`
+    Dumps,
 }
 
 pub(crate) async fn measure(
@@ -90,6 +98,9 @@ pub(crate) async fn measure(
     let flood = |address, path| load::run(address, path, CONNECTIONS, seconds, None);
     let operations = [("inserts", INSERT_PATH), ("reads", READ_PATH)];
 
+    if wants(Case::Dumps) {
+        Box::pin(dumps::measure(at, &group.servers, &mut rows)).await?;
+    }
     // First, so that they become idle during the other rows.
     let mut idle = Vec::new();
     for number in (0..IDLE_DATABASES).filter(|_| wants(Case::Idle)) {
@@ -99,6 +110,19 @@ pub(crate) async fn measure(
         let address = Box::pin(group.serve(SQL, Agent::Second, storage)).await?;
         idle.push((name, address));
     }
+    if wants(Case::History) {
+        Box::pin(history::inserts(
+            &mut group,
+            SCHEMA,
+            CONNECTIONS,
+            seconds,
+            &mut rows,
+        ))
+        .await?;
+    }
+    if wants(Case::Restore) {
+        Box::pin(history::restore(&mut group, &mut rows)).await?;
+    }
     if wants(Case::Claim) {
         Box::pin(group.create(Storage::Claim, SCHEMA)).await?;
         let address = Box::pin(group.serve(BANK, Agent::First, Storage::Claim)).await?;
@@ -107,7 +131,11 @@ pub(crate) async fn measure(
             rows.add(&format!("{operation}, claim"), load).await;
         }
     }
-    if selection.data.iter().all(|case| *case == Case::Claim) {
+    if selection
+        .data
+        .iter()
+        .all(|case| matches!(case, Case::Claim | Case::Dumps))
+    {
         return Ok(rows.0);
     }
 

@@ -1,5 +1,7 @@
 //! Database objects, `euston db` and `euston deploy --sqlite`, as a user with the rights of one team.
 
+mod undo;
+
 use std::fs;
 use std::io::Write;
 use std::path::Path;

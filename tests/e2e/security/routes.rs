@@ -43,6 +43,11 @@ const SERVER: &[(&str, &str, Open)] = &[
         Administrator,
     ),
     (
+        "DELETE",
+        "/euston/v1/triggers/default/victim/backlog",
+        Administrator,
+    ),
+    (
         "GET DELETE",
         "/euston/v1/triggers/default/victim/deadletters",
         Administrator,
@@ -68,7 +73,29 @@ const SERVER: &[(&str, &str, Open)] = &[
     ("GET POST", "/euston/v1/code/HEX/HEX", Node),
     ("GET", "/euston/v1/config-changes", Node),
     ("POST", "/euston/v1/data", Node),
+    ("GET", "/euston/v1/database-history", Administrator),
+    ("GET", "/euston/v1/database-history/default", Administrator),
     ("GET", "/euston/v1/databases", Account),
+    (
+        "DELETE",
+        "/euston/v1/databases/default/victim.default/deleted",
+        Administrator,
+    ),
+    (
+        "POST",
+        "/euston/v1/databases/default/victim.default/restore",
+        Administrator,
+    ),
+    (
+        "POST",
+        "/euston/v1/databases/default/victim.default/restore-point",
+        Administrator,
+    ),
+    (
+        "POST",
+        "/euston/v1/databases/default/victim.default/undelete",
+        Administrator,
+    ),
     (
         "POST",
         "/euston/v1/databases/default/victim.default/execute",
@@ -177,6 +204,11 @@ const MORE: &[(&str, &str, Open)] = &[
     // Each call in the body is authorized separately.
     ("POST", "/euston/v1/keyvalue", Node),
     ("GET", "/euston/v1/logs/default/Pod/victim", Administrator),
+    (
+        "DELETE",
+        "/euston/v1/pingsources/default/victim/backlog",
+        Administrator,
+    ),
     (
         "GET DELETE",
         "/euston/v1/pingsources/default/victim/deadletters",

@@ -86,10 +86,26 @@ async fn serves_databases_blobs_and_events(site: &Site) {
         let transfers = until("the database is read", || web::get_once(&url)).await;
         assert_eq!(transfers.trim(), transfer);
     }
+    let since = until("its history begins", || async {
+        let all = site.ask("s1", &["db", "list"]);
+        let found = all
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|one| one["name"] == "replicated.default");
+        found.unwrap()["historySince"]
+            .as_str()
+            .map(str::to_owned)
+            .ok_or(all.to_string())
+    })
+    .await;
+    let delete = ["db", "execute", "replicated", "DELETE FROM transfers"];
+    site.ask("s1", &delete);
     site.ask(
         "s1",
-        &["db", "execute", "replicated", "DELETE FROM transfers"],
+        &["db", "restore", "replicated", "--yes", "--to", &since],
     );
+    assert_eq!(site.ask("s1", &delete)["changes"], 1);
     site.pass_on_blob("s1", "s1", "second").await;
 }
 

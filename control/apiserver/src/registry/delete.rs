@@ -13,7 +13,7 @@ use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
 use super::update::{Precondition, finished};
-use super::{ATTEMPTS_MAX, Registry, admission_precondition};
+use super::{ATTEMPTS_MAX, Registry, admission_precondition, database_users};
 use crate::admission::{AdmissionAttributes, Request};
 use crate::resources::metadata::{self, with_metadata};
 use crate::resources::{Resource, name_of};
@@ -66,7 +66,8 @@ impl Registry {
                 connection: None,
                 dry_run: deletion.dry_run,
             };
-            let judged = self.admission.validate_dynamic(&ask).await?;
+            let mut judged = self.admission.validate_dynamic(&ask).await?;
+            judged.extend(database_users::warning(&self.table, resource, old.meta()));
             let deleted = |entry, gone| Deleted {
                 entry,
                 gone,

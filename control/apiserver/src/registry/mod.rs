@@ -5,6 +5,7 @@
 
 mod apply;
 mod create;
+mod database_users;
 mod delete;
 mod full_store;
 mod migrated_fields;

@@ -14,6 +14,11 @@ impl CachedObjects {
         Some(json(entry))
     }
 
+    /// One object of a kind without namespaces.
+    pub fn get_cluster_scoped(&self, name: &str) -> Option<Vec<u8>> {
+        Some(json(self.0.get(&ObjectKey::new(None, name))?))
+    }
+
     /// All objects, in the order of their keys.
     pub fn iter(&self) -> impl Iterator<Item = Vec<u8>> {
         self.0.values().map(|entry| json(entry))

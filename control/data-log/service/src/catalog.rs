@@ -10,7 +10,7 @@ use euston_apiserver::ApiServer;
 use euston_client::{Api, Informer, Selection, errors};
 use euston_data::names::{APPLICATION_ANNOTATION, DATA, DATABASES, GROUP, is_outdated_node};
 use euston_data::{Error, Kind, Name};
-use euston_data_log::{Catalog, Limits};
+use euston_data_log::{Catalog, Limits, Origin, Retention};
 use euston_kinds::data::Database;
 use k8s_openapi::api::core::v1::{Node, ResourceQuota};
 use kube::api::{ListParams, PostParams};
@@ -49,6 +49,30 @@ impl ApiCatalog {
             stop,
             quotas: OnceLock::new(),
         }
+    }
+
+    /// The cached object, or one with the defaults.
+    fn object(&self, name: &Name) -> Result<Database, Error> {
+        let json = self
+            .api
+            .cached(GROUP, DATABASES)
+            .get(name.namespace(), name.name());
+        json.map_or_else(|| Ok(Database::default()), |json| decode(&json))
+    }
+
+    async fn limits_of(&self, name: &Name, object: &Database) -> Result<Limits, Error> {
+        let start = || Informer::start(self.client.clone(), Selection::all(), self.stop.clone());
+        let quotas = self.quotas.get_or_init(start);
+        if !quotas.is_synced()
+            && tokio::time::timeout(API_TIMEOUT, quotas.synced()).await != Ok(true)
+        {
+            return Err(Error::Unavailable("the quotas cannot be read".to_owned()));
+        }
+        let quota = namespace_bytes_max(&quotas.list_namespace(name.namespace()));
+        Ok(Limits {
+            database_bytes: object.bytes_max().unwrap_or(u64::MAX),
+            namespace_bytes: quota.unwrap_or(u64::MAX),
+        })
     }
 }
 
@@ -93,21 +117,24 @@ impl Catalog for ApiCatalog {
     }
 
     async fn limits(&self, name: &Name) -> Result<Limits, Error> {
-        let start = || Informer::start(self.client.clone(), Selection::all(), self.stop.clone());
-        let quotas = self.quotas.get_or_init(start);
-        if !quotas.is_synced()
-            && tokio::time::timeout(API_TIMEOUT, quotas.synced()).await != Ok(true)
-        {
-            return Err(Error::Unavailable("the quotas cannot be read".to_owned()));
-        }
-        let databases = self.api.cached(GROUP, DATABASES);
-        let database = databases.get(name.namespace(), name.name());
-        let database = database.map(|json| decode(&json)).transpose()?;
-        let quota = namespace_bytes_max(&quotas.list_namespace(name.namespace()));
-        Ok(Limits {
-            database_bytes: database.and_then(|one| one.bytes_max()).unwrap_or(u64::MAX),
-            namespace_bytes: quota.unwrap_or(u64::MAX),
-        })
+        self.limits_of(name, &self.object(name)?).await
+    }
+
+    async fn retention(&self, name: &Name) -> Result<Option<Retention>, Error> {
+        let object = self.object(name)?;
+        let (duration, limits) = (
+            object.history_duration(),
+            self.limits_of(name, &object).await?,
+        );
+        Ok((!duration.is_zero()).then(|| Retention::new(duration, object.history_bytes(), limits)))
+    }
+
+    async fn origin(&self, name: &Name) -> Result<Origin, Error> {
+        let settings = serde_json::to_vec(&self.object(name)?.settings()).unwrap_or_default();
+        Ok(Origin::new(
+            namespace_uid(&self.api, name.namespace()).unwrap_or_default(),
+            settings.into(),
+        ))
     }
 
     async fn outdated_nodes(&self) -> Result<Vec<String>, Error> {
@@ -115,6 +142,13 @@ impl Catalog for ApiCatalog {
         let outdated = nodes.filter(is_outdated);
         Ok(outdated.filter_map(|node| node.metadata.name).collect())
     }
+}
+
+/// From the caches that authorization reads too.
+pub(crate) fn namespace_uid(api: &ApiServer, namespace: &str) -> Option<String> {
+    let json = api.cached("", "namespaces").get_cluster_scoped(namespace)?;
+    let object: serde_json::Value = serde_json::from_slice(&json).ok()?;
+    object["metadata"]["uid"].as_str().map(str::to_owned)
 }
 
 /// Decodes an object of [`ApiServer::cached`].

@@ -3,6 +3,7 @@
 //! | Module | Responsibility |
 //! | --- | --- |
 //! | `service`, `forward` | The routes behind `euston db`, and the choice of a node for SQL |
+//! | [`history`] | The routes that restore, recover and erase databases |
 //! | [`node_calls`] | The route on which nodes call the data log |
 //! | `catalog` | Authorization, admission and limits for the data log |
 //! | [`controller`], `plan` | The status and deletion of Database objects |
@@ -14,6 +15,7 @@
 mod catalog;
 pub mod controller;
 mod forward;
+pub mod history;
 mod limits;
 pub mod node_calls;
 mod plan;
@@ -21,4 +23,4 @@ pub mod protocol;
 mod service;
 
 pub use catalog::ApiCatalog;
-pub use service::routes;
+pub use service::{finish_changes, routes};

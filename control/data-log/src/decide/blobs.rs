@@ -58,6 +58,10 @@ struct BlobStore<'a, 'b> {
     database: Database,
 }
 
+pub(super) fn entries_max(Capacity { limits, .. }: &Capacity) -> u64 {
+    (limits.database_bytes.min(limits.namespace_bytes) / ENTRY_BYTES).max(ENTRIES_MIN)
+}
+
 fn check_name(name: &str) -> Result<(), Error> {
     match name.len() {
         1..=OBJECT_NAME_BYTES_MAX => Ok(()),
@@ -122,9 +126,7 @@ impl BlobStore<'_, '_> {
 
     /// Counts a container or object. Names and empty objects have no size, but take space.
     fn add_entry(&mut self, is_new: bool, capacity: &Capacity) -> Result<(), Error> {
-        let limits = capacity.limits;
-        let allowed = limits.database_bytes.min(limits.namespace_bytes) / ENTRY_BYTES;
-        let allowed = allowed.max(ENTRIES_MIN);
+        let allowed = entries_max(capacity);
         let why = if capacity.disk_bytes == 0 {
             "the servers have no free space for its namespace".to_owned()
         } else if is_new && self.database.entries >= allowed {

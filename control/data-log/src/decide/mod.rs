@@ -1,8 +1,12 @@
 //! Decisions about databases, without I/O: each reads records through a [`Transaction`] and adds its changes to it.
 
 pub(crate) mod blobs;
+pub(crate) mod deleted;
+pub(crate) mod history;
 pub(crate) mod removal;
 pub(crate) mod sqlite;
+pub(crate) mod staging;
+pub(crate) mod takeover;
 pub(crate) mod uploads;
 
 use bytes::Bytes;
@@ -83,6 +87,12 @@ impl<'a> Transaction<'a> {
         self.files.push(op);
     }
 
+    /// Drops the changes so far.
+    pub(crate) fn discard(&mut self) {
+        self.txn.success.clear();
+        self.files.clear();
+    }
+
     /// `None` if it changes nothing.
     pub(crate) fn finish(self) -> Option<(Txn, Vec<FileOp>)> {
         (!self.txn.success.is_empty()).then_some((self.txn, self.files))
@@ -99,6 +109,9 @@ pub(crate) fn find(
     match &found {
         Some(database) if database.is_deleting => Err(Error::Invalid(format!(
             "the database {name} is being deleted"
+        ))),
+        Some(database) if database.incoming.is_some() => Err(Error::Unavailable(format!(
+            "the database {name} is being recovered"
         ))),
         Some(database) if database.kind() != kind => Err(Error::Invalid(format!(
             "the database {name} has the type {:?}, not {kind:?}",

@@ -3,7 +3,9 @@
 use euston_data::{Error, Name};
 use raft_store::{FileOp, KeyRange, Quota, Revision};
 
-use super::{Transaction, sqlite, uploads};
+use super::history::{self, Change};
+use super::{Transaction, deleted, sqlite, uploads};
+use crate::catalog::Origin;
 use crate::records::{self, Database, Object, Upload};
 
 /// Files per step.
@@ -16,12 +18,17 @@ pub(crate) fn begin_deletion(
     tx: &mut Transaction,
     name: &Name,
     created: Revision,
+    (change, origin): (&Change, &Origin),
 ) -> Result<bool, Error> {
     let Some(mut database) = tx.get::<Database>(records::database(name))? else {
         return Ok(false);
     };
     if tx.created_at(records::database(name))? != Some(created) {
         return Ok(false);
+    }
+    if !database.is_deleting {
+        super::existing(tx, name, database.kind())?;
+        deleted::retire(tx, name, &mut database, change, origin)?;
     }
     tx.quota = Quota::Exempt;
     (database.is_deleting, database.owner) = (true, None);
@@ -35,6 +42,9 @@ pub(crate) fn continue_deletion(tx: &mut Transaction, name: &Name) -> Result<boo
     let Some(mut database) = database.filter(|database| database.is_deleting) else {
         return Ok(false);
     };
+    if database.outgoing.is_some() {
+        return deleted::continue_move(tx, name);
+    }
     let objects = tx.list::<Object>(KeyRange::prefix(records::objects(name)), STEP)?;
     let more = objects.len() == STEP;
     for (key, object) in objects {
@@ -47,6 +57,7 @@ pub(crate) fn continue_deletion(tx: &mut Transaction, name: &Name) -> Result<boo
     for (key, _) in tx.list::<Upload>(KeyRange::prefix(records::uploads(name)), STEP)? {
         uploads::abort(tx, key, |_| false)?;
     }
+    history::remove(tx, name, &mut database)?;
     sqlite::remove_files(tx, &mut database)?;
     tx.delete(KeyRange::prefix(records::containers(name)));
     tx.delete(KeyRange::Key(records::database(name)));

@@ -5,6 +5,7 @@ use euston_data::log::{self, Acquire, CHUNK_BYTES, Commit, EXTENTS_MAX, Extent, 
 use euston_data::{Error, Kind, Name};
 use raft_store::FileOp;
 
+use super::history::{self, Change, Recorder};
 use super::{Capacity, Transaction, existing, find, uploads};
 use crate::records::{self, Database, Grant, Journal, Owner};
 
@@ -71,6 +72,10 @@ pub(crate) fn acquire(
     tx.put(records::database(name), &database);
     Ok(Reply {
         ownership: Some(ownership),
+        // A restored cluster is another group, and replaced content is in another file.
+        data: [&tx.group.to_be_bytes()[..], &database.file]
+            .concat()
+            .into(),
         ..confirmation(&database, capacity)
     })
 }
@@ -115,10 +120,12 @@ pub(crate) fn commit(
     call: &Commit,
     journal_size: Option<u64>,
     capacity: &Capacity,
+    recorder: &mut Recorder,
 ) -> Result<Option<Reply>, Error> {
     let mut database = owned(tx, name, &call.token)?;
     if call.base_version.checked_add(1) == Some(database.version) {
         // A repetition.
+        super::takeover::respond(tx, name, &mut database);
         return Ok(Some(confirmation(&database, capacity)));
     }
     if call.base_version != database.version {
@@ -131,6 +138,7 @@ pub(crate) fn commit(
         return Ok(None);
     }
     capacity.check(name, database.size, call.size)?;
+    recorder.commit(tx, name, &mut database, &call.extents, call.size)?;
     let file = records::file_id(&database.file)?;
     if !call.upload.is_empty() {
         let size = uploads::take(tx, name, &call.upload)?.size;
@@ -146,7 +154,11 @@ pub(crate) fn commit(
     for extent in &call.extents {
         tx.change_file(FileOp::Write(file, extent.offset, extent.data.clone()));
     }
-    if call.size != database.size {
+    let keeps_end = database
+        .history
+        .as_ref()
+        .is_some_and(|head| head.file_bytes > call.size);
+    if call.size != database.size && !keeps_end {
         tx.change_file(FileOp::Resize(file, call.size));
     }
     (database.size, database.version) = (call.size, database.version + 1);
@@ -161,6 +173,7 @@ pub(crate) fn apply_journal(
     journal: &Journal,
     extents: &[Extent],
     applied: u64,
+    recorder: &mut Recorder,
 ) -> Result<(), Error> {
     let database: Option<Database> = tx.get(records::database(name))?;
     let Some(mut database) = database.filter(|found| found.journal.as_ref() == Some(journal))
@@ -168,6 +181,7 @@ pub(crate) fn apply_journal(
         return Ok(());
     };
     let file = records::file_id(&database.file)?;
+    recorder.continue_commit(tx, name, &mut database, extents)?;
     for extent in extents {
         tx.change_file(FileOp::Write(file, extent.offset, extent.data.clone()));
     }
@@ -182,17 +196,29 @@ pub(crate) fn apply_journal(
     Ok(())
 }
 
-/// Makes an upload the database's file, and returns whether a former owner may still hold a read lease.
+/// Makes an upload the database's file. Returns whether a former owner may still hold a read lease, and the last time of
+/// the former content. `restored` is the point that the upload has, if it is of this database.
 pub(crate) fn replace(
     tx: &mut Transaction,
     name: &Name,
     upload: &Bytes,
     may_replace: bool,
     limits: &Capacity,
-) -> Result<bool, Error> {
+    (change, restored): (&Change, Option<u64>),
+) -> Result<(bool, Option<u64>), Error> {
     let mut database = find(tx, name, Kind::SQLite)?.unwrap_or_default();
     if database.file == upload {
-        return Ok(database.is_leased);
+        let history = database
+            .history
+            .as_ref()
+            .map(|head| history::load(tx, name, head))
+            .transpose()?;
+        let former = history
+            .unwrap_or_default()
+            .segments
+            .into_iter()
+            .rfind(|one| one.is_whole);
+        return Ok((database.is_leased, former.map(|one| one.first.until - 1)));
     }
     if database.size > 0 && !may_replace {
         return Err(Error::Invalid(format!(
@@ -201,13 +227,14 @@ pub(crate) fn replace(
     }
     let size = uploads::take(tx, name, upload)?.size;
     limits.check(name, database.size, size)?;
+    let undo = history::keep_file(tx, name, &mut database, change, size, restored)?;
     remove_files(tx, &mut database)?;
     (database.file, database.size) = (upload.clone(), size);
     database.version += 1;
     database.epoch += 1;
     database.owner = None;
     tx.put(records::database(name), &database);
-    Ok(database.is_leased)
+    Ok((database.is_leased, undo))
 }
 
 pub(super) fn remove_files(tx: &mut Transaction, database: &mut Database) -> Result<(), Error> {
@@ -228,6 +255,11 @@ pub(crate) fn grant(tx: &mut Transaction, name: &Name, node: &str) -> Result<(),
     let (node, until) = (node.to_owned(), tx.now + GRANT_SECONDS);
     grants.insert(0, Grant { node, until });
     grants.truncate(GRANTS_MAX);
+    // A user's statements follow, which can then be undone exactly.
+    database
+        .history
+        .iter_mut()
+        .for_each(|head| head.needs_point = true);
     tx.put(records::database(name), &database);
     Ok(())
 }

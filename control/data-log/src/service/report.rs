@@ -57,6 +57,8 @@ impl Service {
             applied_index: status.applied_index,
             members: self.member_health(&store).unwrap_or_default(),
             damage: self.damage(&store),
+            history_off: self.outdated_for_history(false),
+            is_history_shortened: self.0.shortened.is_recent(),
             scrub,
         })
     }

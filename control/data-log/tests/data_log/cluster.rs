@@ -5,13 +5,15 @@ use std::net::SocketAddr;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use euston_data::log::*;
 use euston_data::{Error, Kind, Name, journal};
-use euston_data_log::{Catalog, Config, Damage, Limits, Service, Supervisor};
+use euston_data_log::{
+    Catalog, Config, Damage, HistorySummary, Limits, Retention, Service, Supervisor,
+};
 use futures::TryStreamExt;
 use raft_store::{KeyRange, RangeRequest, Start, Store};
 use raft_store_peer::{PeerConfig, PeerNetwork};
@@ -20,6 +22,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 const PATIENCE: Duration = Duration::from_secs(60);
+pub const WEEK: Duration = Duration::from_secs(7 * 86_400);
 
 pub fn name(name: &str) -> Name {
     Name::new("team", name).unwrap()
@@ -52,6 +55,7 @@ pub async fn retried<T>(attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T
 pub struct TestCatalog {
     pub limits: Mutex<Limits>,
     pub outdated: Mutex<Vec<String>>,
+    history_bytes: Option<u64>,
 }
 
 #[async_trait]
@@ -67,6 +71,11 @@ impl Catalog for TestCatalog {
 
     async fn limits(&self, _: &Name) -> Result<Limits, Error> {
         Ok(*self.limits.lock().unwrap())
+    }
+
+    async fn retention(&self, name: &Name) -> Result<Option<Retention>, Error> {
+        let retention = Retention::new(WEEK, self.history_bytes, self.limits(name).await?);
+        Ok(self.history_bytes.map(|_| retention))
     }
 
     async fn outdated_nodes(&self) -> Result<Vec<String>, Error> {
@@ -87,12 +96,24 @@ pub struct Server {
 pub struct Site {
     dir: tempfile::TempDir,
     network: u8,
+    history_bytes: Option<u64>,
 }
 
 impl Site {
     pub fn new(network: u8) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        Self { dir, network }
+        Self {
+            dir,
+            network,
+            history_bytes: None,
+        }
+    }
+
+    pub fn with_history(network: u8, bytes: u64) -> Self {
+        Self {
+            history_bytes: Some(bytes),
+            ..Self::new(network)
+        }
     }
 
     pub fn dir(&self, number: usize) -> PathBuf {
@@ -177,6 +198,7 @@ impl Site {
                 namespace_bytes: u64::MAX,
             }),
             outdated: Mutex::default(),
+            history_bytes: self.history_bytes,
         });
         let stop = CancellationToken::new();
         Server {
@@ -196,6 +218,24 @@ impl Server {
         self.supervisor.await.unwrap();
         self.control.shutdown().await;
         self.network.shutdown().await;
+    }
+
+    pub async fn keeps_history(&self) {
+        until("history is on", async || self.data.check_history().await).await;
+    }
+
+    pub async fn mark(&self, name: &Name) -> SystemTime {
+        retried(async || self.data.restore_point(name).await)
+            .await
+            .unwrap()
+            .unwrap()
+    }
+
+    pub async fn history(&self, name: &Name) -> HistorySummary {
+        let all = retried(async || self.data.histories(None).await)
+            .await
+            .unwrap();
+        all.into_iter().find(|one| one.name == *name).unwrap()
     }
 
     pub async fn joined(&self) {
@@ -336,18 +376,41 @@ impl Owner {
             0,
         );
         content[offset..end].copy_from_slice(data);
+        let extents = data.chunks(4096).enumerate().map(|(index, data)| Extent {
+            offset: (offset + index * 4096) as u64,
+            data: data.to_vec().into(),
+        });
+        self.commit(server, extents.collect(), content).await
+    }
+
+    /// Commits the blocks that differ.
+    pub async fn set(&mut self, server: &Server, content: Vec<u8>) -> Result<Call, Error> {
+        let blocks = (0..).step_by(1024).zip(content.chunks(1024));
+        let changed =
+            blocks.filter(|(at, data)| self.content.get(*at..at + data.len()) != Some(*data));
+        let extents = changed
+            .map(|(at, data)| Extent {
+                offset: at as u64,
+                data: data.to_vec().into(),
+            })
+            .collect();
+        self.commit(server, extents, content).await
+    }
+
+    async fn commit(
+        &mut self,
+        server: &Server,
+        extents: Vec<Extent>,
+        content: Vec<u8>,
+    ) -> Result<Call, Error> {
         let mut commit = Commit {
             token: self.ownership.token.clone(),
             base_version: self.ownership.version,
             size: content.len() as u64,
             ..Commit::default()
         };
-        let extents = data.chunks(4096).enumerate().map(|(index, data)| Extent {
-            offset: (offset + index * 4096) as u64,
-            data: data.to_vec().into(),
-        });
-        if data.len() <= CHUNK_BYTES {
-            commit.extents = extents.collect();
+        if extents.iter().map(|one| one.data.len()).sum::<usize>() <= CHUNK_BYTES {
+            commit.extents = extents;
         } else {
             let framed = |one: Extent| {
                 [
@@ -356,7 +419,7 @@ impl Owner {
                 ]
                 .concat()
             };
-            let journal: Vec<_> = extents.map(framed).collect();
+            let journal: Vec<_> = extents.into_iter().map(framed).collect();
             commit.upload = server
                 .upload(&self.name, &commit.token, &journal.concat())
                 .await?;

@@ -5,6 +5,8 @@
 mod calls;
 mod cluster;
 mod events;
+mod history;
+mod history_simulation;
 mod members;
 mod repair;
 mod simulation;

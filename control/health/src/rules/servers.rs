@@ -97,6 +97,31 @@ pub(super) fn check(facts: &Servers, out: &mut Vec<Problem>) -> Cluster {
             "add servers with `euston server --join URL --token TOKEN`",
         );
     }
+    if let Some(why) = facts
+        .all
+        .iter()
+        .find_map(|one| one.local()?.history_off.as_ref())
+    {
+        add(
+            Warning,
+            "HistoryOff",
+            why,
+            "upgrade them; until then, no change or deletion of a database can be undone",
+        );
+    }
+    for server in &facts.all {
+        if server
+            .local()
+            .is_some_and(|local| local.is_history_shortened)
+        {
+            let message = "within the last hour, it removed history or deleted databases early for lack of space";
+            out.push(
+                server
+                    .subject()
+                    .problem(Warning, "HistoryShortened", message, FREE_SPACE),
+            );
+        }
+    }
     check_links(facts, out);
     let mut servers = Vec::new();
     for (index, member) in store.members.iter().enumerate() {

@@ -184,6 +184,13 @@ impl Facts {
         self.add("Trigger", "t", json!({"spec": spec, "status": {"queue": {"backlog": 1, "oldestTime": oldest, "lastError": error}}}));
     }
 
+    fn paused_trigger(&mut self) {
+        let metadata = json!({"annotations": {"euston.dev/paused": "true"}});
+        let queue = json!({"state": "Paused", "backlog": 1, "oldestTime": EARLIER});
+        let trigger = json!({"metadata": metadata, "status": {"queue": queue}});
+        self.add("Trigger", "t", trigger);
+    }
+
     fn certificate(&mut self, not_after: &str) {
         let spec = json!({"defaultBackend": {"service": {"name": "front"}}, "tls": [{"secretName": "tls"}]});
         let ingress = json!({"metadata": {"namespace": "team", "name": "web"}, "spec": spec});
@@ -237,6 +244,8 @@ fn a_server_is_healthy_only_with_both_logs_and_its_images() {
         (|f| { f.cut(2, 3); f.cut(3, 2) }, "healthy [1, 1] LinkDown"),
         (|f| f.silent(3).cut(1, 3), "unreachable [0, 0] LinkDown ServerUnreachable"),
         (|f| _ = f.silent(3), "unknown [0, 0] ServerUnresponsive"),
+        (|f| f.local(1).history_off = Some(String::new()), "healthy [1, 1] HistoryOff"),
+        (|f| f.local(3).is_history_shortened = true, "healthy [1, 1] HistoryShortened"),
         (|f| f.data(3).failure = Some(String::new()), "data-log-down [1, 0] DataLogDown"),
         (|f| f.data(3).is_current = false, "data-log-lagging [1, 0] DataLogLagging"),
         (|f| { f.down(2); f.data(3).is_current = false }, "data-log-lagging [0, 0] DataLogNoQuorum ServerUnreachable DataLogLagging"),
@@ -248,6 +257,7 @@ fn a_server_is_healthy_only_with_both_logs_and_its_images() {
         (|f| f.local(2).backups.as_mut().unwrap().newest = Some(Timestamp::UNIX_EPOCH), "healthy [1, 1] BackupStale"),
         (|f| f.local(2).certificates_expire = EARLIER.parse().ok(), "healthy [1, 1] CertificateExpiring"),
         (|f| f.nodes[1].report = Some(Err(String::new())), "healthy [1, 1] NodeUnresponsive"),
+        (|f| f.nodes[1].report = serde_json::from_str(r#"{"unreachableOwners": ["a"]}"#).ok().map(Ok), "healthy [1, 1] DatabaseOwnerUnreachable"),
     ]);
 }
 
@@ -317,6 +327,7 @@ fn an_application_has_the_problems_of_its_pods_requests_and_dependencies() {
         (|f| f.traffic([u64::MAX; 5]), "RequestsShed ReplicaEjected?"),
         (|f| f.trigger(NOW, Some("500")), ""),
         (|f| f.trigger(EARLIER, None), "DeliveryStalled?"),
+        (|f| f.paused_trigger(), "DeliveryPaused?"),
         (|f| f.trigger(EARLIER, Some("500")), "DeliveryStalled"),
         (|f| f.damage(&[1, 2, 3], true), "DataDamaged"),
         (|f| f.damage(&[1, 2], false), ""),

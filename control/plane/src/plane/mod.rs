@@ -167,6 +167,7 @@ impl Plane {
         api.add_metrics(euston_scheduler::metrics);
         api.add_metrics(euston_client::work_queue_metrics);
         let routes = event_routes
+            .merge(euston_database_service::history::routes(&api, data.clone()))
             .merge(euston_database_service::node_calls::routes(data.clone()))
             .merge(crate::library_routes::heartbeats(&heartbeats))
             .merge(databases)
@@ -229,6 +230,11 @@ impl Plane {
     /// The API, in process, with all rights.
     pub fn admin(&self) -> kube::Client {
         self.api.client("kubernetes-admin", &[MASTERS])
+    }
+
+    /// Waits for the long deliveries in progress, before [`Self::stop_events`].
+    pub(crate) async fn finish_deliveries(&self) {
+        self.events.finish_deliveries().await;
     }
 
     /// Stops dispatching events. Call it while the node and the data log run, so that deliveries in progress are not repeated.

@@ -2,6 +2,7 @@
 
 pub(crate) mod annotations;
 mod database;
+mod history;
 mod strategy;
 
 use euston_model::kind::{Kind, Subresource};

@@ -37,6 +37,7 @@ impl Strategy for DatabaseStrategy {
             let rule = "must be a positive number of bytes, such as 100Mi";
             errors.invalid(path.child("maxSize"), &size.0, rule);
         }
+        super::history::validate(database, &mut errors);
         errors
     }
 

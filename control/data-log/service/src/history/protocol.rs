@@ -1,0 +1,50 @@
+//! The messages of these routes. Below a database's path are `restore`, `restore-point`, `undelete` and `deleted`.
+
+use euston_data::Kind;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// `GET` returns the [`Overview`] of all namespaces, and below it that of one.
+pub const OVERVIEW: &str = "/euston/v1/database-history";
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Overview {
+    /// The server's clock.
+    pub now: Timestamp,
+    /// Why the cluster keeps no history.
+    pub disabled: Option<String>,
+    pub histories: Vec<History>,
+    /// Those that the user may recover, by name and then the newest first.
+    pub deleted: Vec<Deleted>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct History {
+    pub namespace: String,
+    pub name: String,
+    pub since: Timestamp,
+    pub bytes: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Deleted {
+    pub namespace: String,
+    pub name: String,
+    pub id: String,
+    #[serde(rename = "type")]
+    pub kind: Kind,
+    pub bytes: u64,
+    pub deleted_at: Timestamp,
+    pub expires_at: Timestamp,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Restored {
+    pub requested: Timestamp,
+    /// Before `requested` where the history is coarser.
+    pub time: Timestamp,
+    pub bytes: u64,
+    /// The time that restores the replaced content.
+    pub undo: Option<Timestamp>,
+}

@@ -1,0 +1,432 @@
+//! Changes of a SQLite database's history.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use euston_data::log::Extent;
+use euston_data::{Error, Kind, Name};
+use raft_store::{FileOp, KeyRange};
+
+use super::{Transaction, find, uploads};
+use crate::catalog::Retention;
+use crate::records::history::{Head, History, Point, SECOND, Segment, key};
+use crate::records::{self, Database};
+use crate::undo::{self, Ranges};
+
+/// Maintenance merges segments long before. Beyond this, the oldest is dropped.
+const SEGMENTS_MAX: usize = 512;
+
+/// The inputs of one change that a decision may not produce itself.
+#[derive(Clone)]
+pub(crate) struct Change {
+    /// `None` ends the history.
+    pub(crate) retention: Option<Retention>,
+    /// This server's time.
+    pub(crate) now: u64,
+    /// Random.
+    pub(crate) id: u64,
+    /// Random.
+    pub(crate) file: Bytes,
+}
+
+/// Identifies the content of a database's file.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Content {
+    pub(crate) file: Bytes,
+    version: u64,
+    journal_applied: Option<u64>,
+}
+
+/// Parts of a database's file, before a change overwrites them.
+#[derive(Default)]
+pub(crate) struct Images {
+    pub(crate) of: Content,
+    /// `None` if no server has an intact copy.
+    pub(crate) parts: Option<HashMap<Range<u64>, Vec<u8>>>,
+}
+
+/// What is known to be saved since a point. Saving a range again only costs space.
+#[derive(Default)]
+pub(crate) struct Saved {
+    /// The history's ID, and [`Head::point_at`].
+    pub(crate) point: (u64, u64),
+    pub(crate) ranges: Ranges,
+}
+
+pub(crate) enum Recorded {
+    Nothing,
+    /// The transaction must be decided again with these images.
+    Needs(Content, Vec<Range<u64>>),
+    /// An addition to [`Saved`].
+    Saved((u64, u64), Vec<Range<u64>>),
+}
+
+/// Adds what a transaction overwrites to the history, in that transaction.
+pub(crate) struct Recorder<'a> {
+    pub(crate) change: &'a Change,
+    pub(crate) images: &'a Images,
+    pub(crate) saved: &'a Saved,
+    pub(crate) outcome: Recorded,
+}
+
+impl Change {
+    fn new_head(&self, database: &Database) -> Head {
+        Head {
+            id: self.id,
+            changed_at: self.now.saturating_sub(1),
+            file_bytes: database.size,
+            ..Head::default()
+        }
+    }
+
+    /// Ends the present content, and returns its point. Times rise even if the servers' clocks differ.
+    fn advance(&self, head: &mut Head, size: u64) -> Point {
+        let point = Point {
+            from: head.changed_at,
+            until: self.now.max(head.changed_at.max(head.marked_at) + 1),
+            size,
+            is_marked: head.marked_at >= head.changed_at,
+        };
+        head.changed_at = point.until;
+        point
+    }
+}
+
+impl Recorder<'_> {
+    /// `database` is as before the commit, which gives it `size` bytes.
+    pub(super) fn commit(
+        &mut self,
+        tx: &mut Transaction,
+        name: &Name,
+        database: &mut Database,
+        extents: &[Extent],
+        size: u64,
+    ) -> Result<(), Error> {
+        let (change, content) = (self.change, content(database));
+        let Some(retention) = change.retention.filter(|_| !self.is_lost(&content)) else {
+            return end(tx, name, database);
+        };
+        let is_first = database.size == 0 && database.history.is_none();
+        let mut head = database
+            .history
+            .take()
+            .unwrap_or_else(|| change.new_head(database));
+        let point = change.advance(&mut head, database.size);
+        let is_due = std::mem::take(&mut head.needs_point)
+            || point.is_marked
+            || head.open.is_none()
+            || point.from.div_ceil(SECOND) != point.until.div_ceil(SECOND);
+        let point = (is_due && !is_first).then_some(point);
+        if let Some(point) = point {
+            let is_full = |open: &Segment| retention.is_full(open.extent(&point), head.file_bytes);
+            if head.open.as_ref().is_none_or(is_full) {
+                let segment = Segment {
+                    file: change.file.clone(),
+                    first: point,
+                    ..Segment::default()
+                };
+                push(tx, name, &head, segment.clone())?;
+                head.open = Some(segment);
+            }
+            (head.point_at, head.needed_below) = (point.until, head.file_bytes);
+        }
+        self.save(tx, content, &mut head, point, extents)?;
+        head.file_bytes = head.file_bytes.max(size);
+        database.history = Some(head);
+        Ok(())
+    }
+
+    /// `database` is as before this step of its journal.
+    pub(super) fn continue_commit(
+        &mut self,
+        tx: &mut Transaction,
+        name: &Name,
+        database: &mut Database,
+        extents: &[Extent],
+    ) -> Result<(), Error> {
+        let content = content(database);
+        if self.is_lost(&content) {
+            return end(tx, name, database);
+        }
+        match &mut database.history {
+            Some(head) => self.save(tx, content, head, None, extents),
+            None => Ok(()),
+        }
+    }
+
+    fn is_lost(&self, content: &Content) -> bool {
+        self.images.of == *content && self.images.parts.is_none()
+    }
+
+    fn save(
+        &mut self,
+        tx: &mut Transaction,
+        content: Content,
+        head: &mut Head,
+        point: Option<Point>,
+        extents: &[Extent],
+    ) -> Result<(), Error> {
+        let Some(open) = &mut head.open else {
+            return Ok(());
+        };
+        let since = (head.id, head.point_at);
+        let is_saved = |range: &Range<u64>| {
+            self.saved.point == since && self.saved.ranges.gaps(range).is_empty()
+        };
+        let ranges = extents
+            .iter()
+            .map(|one| one.offset..head.needed_below.min(one.offset + one.data.len() as u64));
+        let ranges = Vec::from_iter(ranges.filter(|range| !range.is_empty() && !is_saved(range)));
+        if ranges.is_empty() && point.is_none() {
+            return Ok(());
+        }
+        let parts = self
+            .images
+            .parts
+            .as_ref()
+            .filter(|_| self.images.of == content);
+        let images: Option<Vec<_>> = ranges
+            .iter()
+            .map(|range| Some(&parts?.get(range)?[..]))
+            .collect();
+        let Some(images) = images else {
+            self.outcome = Recorded::Needs(content, ranges);
+            return Ok(());
+        };
+        let header = undo::header(point, &ranges);
+        let batch = [vec![&header[..]], images].concat().concat();
+        let at = open.bytes;
+        open.bytes += batch.len() as u64;
+        open.peak = open.peak.max(point.map_or(0, |point| point.size));
+        tx.change_file(FileOp::Write(
+            records::file_id(&open.file)?,
+            at,
+            batch.into(),
+        ));
+        self.outcome = Recorded::Saved(since, ranges);
+        Ok(())
+    }
+}
+
+fn content(database: &Database) -> Content {
+    Content {
+        file: database.file.clone(),
+        version: database.version,
+        journal_applied: database.journal.as_ref().map(|journal| journal.applied),
+    }
+}
+
+pub(crate) fn load(tx: &mut Transaction, name: &Name, head: &Head) -> Result<History, Error> {
+    let history: Option<History> = tx.get(key(name, head.id))?;
+    Ok(history.unwrap_or_default().with_head(head))
+}
+
+pub(super) fn store(tx: &mut Transaction, name: &Name, id: u64, history: &History) {
+    match *history == History::default() {
+        true => tx.delete(KeyRange::Key(key(name, id))),
+        false => tx.put(key(name, id), history),
+    }
+}
+
+fn remove_oldest(tx: &mut Transaction, history: &mut History, count: usize) -> Result<(), Error> {
+    for segment in history.segments.drain(..count.min(history.segments.len())) {
+        tx.change_file(FileOp::Remove(records::file_id(&segment.file)?));
+    }
+    Ok(())
+}
+
+fn push(tx: &mut Transaction, name: &Name, head: &Head, segment: Segment) -> Result<(), Error> {
+    let mut history = load(tx, name, head)?;
+    history.segments.push(segment);
+    let excess = history.segments.len().saturating_sub(SEGMENTS_MAX);
+    remove_oldest(tx, &mut history, excess)?;
+    store(tx, name, head.id, &history);
+    Ok(())
+}
+
+/// Removes the history of a database whose file is removed too.
+pub(super) fn remove(
+    tx: &mut Transaction,
+    name: &Name,
+    database: &mut Database,
+) -> Result<(), Error> {
+    if let Some(head) = database.history.take() {
+        let mut history = load(tx, name, &head)?;
+        remove_oldest(tx, &mut history, usize::MAX)?;
+        store(tx, name, head.id, &history);
+    }
+    Ok(())
+}
+
+fn end(tx: &mut Transaction, name: &Name, database: &mut Database) -> Result<(), Error> {
+    if database
+        .history
+        .as_ref()
+        .is_some_and(|head| head.file_bytes > database.size)
+    {
+        tx.change_file(FileOp::Resize(
+            records::file_id(&database.file)?,
+            database.size,
+        ));
+    }
+    remove(tx, name, database)
+}
+
+/// Moves the file of a database into its history, before another of `size` bytes replaces it. Returns its last time.
+pub(super) fn keep_file(
+    tx: &mut Transaction,
+    name: &Name,
+    database: &mut Database,
+    change: &Change,
+    size: u64,
+    restored: Option<u64>,
+) -> Result<Option<u64>, Error> {
+    if change.retention.is_none() {
+        return remove(tx, name, database).map(|()| None);
+    }
+    if database.journal.is_some() {
+        return Err(Error::Unavailable(format!(
+            "a large commit to {name} is in progress"
+        )));
+    }
+    let has_content = database.size > 0 || database.history.is_some();
+    let mut head = database
+        .history
+        .take()
+        .unwrap_or_else(|| change.new_head(database));
+    let point = change.advance(&mut head, database.size);
+    if has_content {
+        let segment = Segment {
+            file: std::mem::take(&mut database.file),
+            bytes: head.file_bytes,
+            first: Point {
+                is_marked: true,
+                ..point
+            },
+            peak: point.size,
+            is_whole: true,
+            restored,
+        };
+        push(tx, name, &head, segment)?;
+    }
+    (head.open, head.file_bytes) = (None, size);
+    database.history = Some(head);
+    Ok(has_content.then_some(point.until - 1))
+}
+
+/// Starts or ends a database's history. With `is_mark`, returns a time that restores exactly the present content.
+pub(crate) fn switch(
+    tx: &mut Transaction,
+    name: &Name,
+    change: &Change,
+    is_mark: bool,
+) -> Result<Option<u64>, Error> {
+    let Some(mut database) = find(tx, name, Kind::SQLite)? else {
+        return Ok(None);
+    };
+    let mut mark = None;
+    if change.retention.is_some() {
+        let new = change.new_head(&database);
+        let head = database.history.get_or_insert(new);
+        if is_mark {
+            head.marked_at = change.now.max(head.changed_at).max(head.marked_at);
+            mark = Some(head.marked_at);
+        }
+    } else {
+        end(tx, name, &mut database)?;
+    }
+    tx.put(records::database(name), &database);
+    Ok(mark)
+}
+
+/// Drops the oldest segments, up to the one with the file `last`.
+pub(crate) fn trim(tx: &mut Transaction, name: &Name, id: u64, last: &Bytes) -> Result<(), Error> {
+    let mut history: History = tx.get(key(name, id))?.unwrap_or_default();
+    let Some(at) = history
+        .segments
+        .iter()
+        .position(|segment| segment.file == last)
+    else {
+        return Ok(());
+    };
+    remove_oldest(tx, &mut history, at + 1)?;
+    // Only then does it conflict with commits.
+    if history.segments.is_empty() {
+        if let Some(deleted) = &mut history.deleted {
+            deleted
+                .database
+                .history
+                .iter_mut()
+                .for_each(|head| head.open = None);
+        } else if let Some(mut database) = tx.get::<Database>(records::database(name))?
+            && let Some(head) = database.history.as_mut().filter(|head| head.id == id)
+        {
+            head.open = None;
+            tx.put(records::database(name), &database);
+        }
+    }
+    store(tx, name, id, &history);
+    Ok(())
+}
+
+/// Cuts off the end of a database's file that no point needs.
+pub(crate) fn truncate(tx: &mut Transaction, name: &Name) -> Result<(), Error> {
+    let mut database = find(tx, name, Kind::SQLite)?.unwrap_or_default();
+    let Some(head) = &mut database.history else {
+        return Ok(());
+    };
+    let needed = load(tx, name, head)?.peak().max(database.size);
+    if needed < head.file_bytes {
+        (head.file_bytes, head.needed_below) = (needed, head.needed_below.min(needed));
+        tx.change_file(FileOp::Resize(records::file_id(&database.file)?, needed));
+        tx.put(records::database(name), &database);
+    }
+    Ok(())
+}
+
+/// Replaces the oldest segments by uploads.
+pub(crate) fn rewrite(
+    tx: &mut Transaction,
+    name: &Name,
+    id: u64,
+    old: &[Segment],
+    new: &[Segment],
+) -> Result<(), Error> {
+    let mut history: History = tx.get(key(name, id))?.unwrap_or_default();
+    if !history.segments.starts_with(old) {
+        return Err(Error::Unavailable("the history has changed".into()));
+    }
+    remove_oldest(tx, &mut history, old.len())?;
+    for segment in new {
+        uploads::take(tx, name, &segment.file)?;
+    }
+    history.segments.splice(..0, new.iter().cloned());
+    store(tx, name, id, &history);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_on_a_server_with_a_slow_clock_is_after_every_change_and_mark() {
+        let slow = Change {
+            retention: None,
+            now: 5,
+            id: 0,
+            file: Bytes::new(),
+        };
+        let mut head = Head {
+            changed_at: 10,
+            marked_at: 20,
+            ..Head::default()
+        };
+        let points = [(); 2].map(|()| slow.advance(&mut head, 0));
+        assert_eq!(
+            points.map(|one| (one.from, one.until, one.is_marked)),
+            [(10, 21, true), (21, 22, false)]
+        );
+    }
+}

@@ -1,0 +1,146 @@
+//! Reads what a commit is about to overwrite. Its transaction then carries those bytes, so applying it reads no file.
+
+use std::collections::HashMap;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use euston_data::{Error, Name};
+use raft_store::{FileId, Store};
+
+use crate::catalog::Retention;
+use crate::decide::Transaction;
+use crate::decide::history::{Change, Images, Recorded, Recorder, Saved};
+use crate::health::Subject;
+use crate::{damage, log, records};
+
+/// Each further attempt follows another change of the database's record.
+const ATTEMPTS_MAX: usize = 16;
+const REMEMBERED_FOR: Duration = Duration::from_secs(60);
+
+pub(crate) fn micros(time: SystemTime) -> u64 {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    since.as_micros().try_into().unwrap_or(u64::MAX)
+}
+
+pub(crate) fn time(micros: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_micros(micros)
+}
+
+pub(crate) fn change(retention: Option<Retention>) -> Change {
+    Change {
+        retention,
+        now: micros(SystemTime::now()),
+        id: rand::random(),
+        file: records::random_id(),
+    }
+}
+
+/// What this server has saved for the databases with recent commits.
+#[derive(Default)]
+pub(crate) struct Recent(Mutex<HashMap<Name, (Instant, Saved)>>);
+
+impl Recent {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Name, (Instant, Saved)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn take(&self, name: &Name) -> Saved {
+        let mut all = self.lock();
+        let found = all.remove(name).map(|(_, saved)| saved);
+        found.unwrap_or_else(|| {
+            all.retain(|_, (at, _)| at.elapsed() < REMEMBERED_FOR);
+            Saved::default()
+        })
+    }
+
+    pub(crate) fn put(&self, name: &Name, saved: Saved) {
+        self.lock().insert(name.clone(), (Instant::now(), saved));
+    }
+}
+
+/// As [`log::update`], for a decision that writes to a database's file.
+pub(crate) async fn update<T>(
+    store: &Store,
+    name: &Name,
+    retention: Option<Retention>,
+    saved: &mut Saved,
+    decide: impl Fn(&mut Transaction, &mut Recorder) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let (change, mut images) = (change(retention), Images::default());
+    // After a start, the files are complete only behind a barrier.
+    let mut needs_barrier = saved.point == Saved::default().point;
+    for attempt in 0..ATTEMPTS_MAX {
+        let run = |tx: &mut Transaction| {
+            let mut recorder = Recorder {
+                change: &change,
+                images: &images,
+                saved,
+                outcome: Recorded::Nothing,
+            };
+            let value = decide(tx, &mut recorder)?;
+            if let Recorded::Needs(..) = recorder.outcome {
+                tx.discard();
+            }
+            Ok((value, recorder.outcome))
+        };
+        // Spares the barrier that follows a decision without changes.
+        let (value, outcome) = match (attempt == 0).then(|| log::read_local(store, run)) {
+            Some(Ok(found @ (_, Recorded::Needs(..)))) => found,
+            _ => log::update(store, run).await?,
+        };
+        let (of, ranges) = match outcome {
+            Recorded::Nothing => return Ok(value),
+            Recorded::Needs(of, ranges) => (of, ranges),
+            Recorded::Saved(point, ranges) => {
+                if saved.point != point {
+                    *saved = Saved {
+                        point,
+                        ..Saved::default()
+                    };
+                }
+                ranges
+                    .into_iter()
+                    .for_each(|range| saved.ranges.insert(range));
+                return Ok(value);
+            }
+        };
+        if std::mem::take(&mut needs_barrier) {
+            log::barrier(store).await?;
+        }
+        let (reader, file) = (store.clone(), records::file_id(&of.file)?);
+        let parts = log::blocking(move || read(&reader, file, ranges)).await;
+        let parts = match parts
+            .map_err(|error| damage::read_error(Subject::Database(name.clone()), error))
+        {
+            Ok(parts) => Some(parts),
+            // The file may have been replaced.
+            Err(_) if attempt == 0 => continue,
+            Err(error) if error.is_transient() => return Err(error),
+            Err(error) => {
+                tracing::warn!(%error, "discarding the history of {name}");
+                None
+            }
+        };
+        images = Images { of, parts };
+    }
+    Err(Error::Unavailable(
+        "the database has too many concurrent changes".into(),
+    ))
+}
+
+fn read(
+    store: &Store,
+    file: FileId,
+    ranges: Vec<Range<u64>>,
+) -> io::Result<HashMap<Range<u64>, Vec<u8>>> {
+    let mut file = store.open_file(file)?;
+    let read = |range: Range<u64>| {
+        let mut data = vec![0; (range.end - range.start) as usize];
+        file.seek(SeekFrom::Start(range.start))?;
+        file.read_exact(&mut data)?;
+        Ok((range, data))
+    };
+    ranges.into_iter().map(read).collect()
+}

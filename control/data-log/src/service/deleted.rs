@@ -1,0 +1,102 @@
+//! Deleted databases: listing, recovering and erasing them.
+
+use std::time::SystemTime;
+
+use euston_data::log::TAKEOVER_WAIT;
+use euston_data::{Error, Kind, Name};
+
+use super::Service;
+use crate::catalog::Origin;
+use crate::decide::{self, Transaction, deleted};
+use crate::history::recording::{change, time};
+use crate::history::survey::Item;
+use crate::log;
+
+/// A deleted database that is still kept.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DeletedSummary {
+    /// Its name, which later databases may have too.
+    pub name: Name,
+    /// Tells it from those.
+    pub id: u64,
+    /// What it holds.
+    pub kind: Kind,
+    /// The bytes of its file or its objects.
+    pub size: u64,
+    /// When it was deleted.
+    pub deleted_at: SystemTime,
+    /// When it is erased at the latest.
+    pub expires_at: SystemTime,
+    /// What the catalog knew at the deletion.
+    pub origin: Origin,
+    /// False while its deletion or its erasure is in progress.
+    pub is_recoverable: bool,
+}
+
+impl Service {
+    /// Those of one namespace or of all, by name and then the newest first.
+    pub async fn deleted(&self, namespace: Option<&str>) -> Result<Vec<DeletedSummary>, Error> {
+        let summary = |item: Item| {
+            let deleted = item.history.deleted?;
+            Some(DeletedSummary {
+                name: item.name,
+                id: item.id,
+                kind: deleted.database.kind(),
+                size: deleted.database.size,
+                deleted_at: time(deleted.at),
+                expires_at: time(deleted.expires_at),
+                origin: Origin::new(deleted.namespace_uid, deleted.settings),
+                is_recoverable: deleted.is_complete && !deleted.is_erasing,
+            })
+        };
+        let mut all = Vec::from_iter(self.items(namespace).await?.into_iter().filter_map(summary));
+        all.sort_by(|a, b| (&a.name, b.deleted_at).cmp(&(&b.name, a.deleted_at)));
+        Ok(all)
+    }
+
+    /// Recovers one with its history as `target`, whose content is deleted in turn. That needs `may_replace` unless it is empty.
+    pub async fn undelete(
+        &self,
+        which: &DeletedSummary,
+        target: &Name,
+        may_replace: bool,
+    ) -> Result<(), Error> {
+        self.check_history().await?;
+        let store = self.store().await?;
+        if log::read(&store, |tx| decide::find(tx, target, which.kind))
+            .await?
+            .is_none()
+        {
+            self.0.catalog.admit(target, which.kind).await?;
+        }
+        let mut capacity = self.capacity(&store, target).await?;
+        // It is on the disks already.
+        capacity.disk_bytes = u64::MAX;
+        let (change, origin) = (
+            change(self.retention(&store, target).await?),
+            self.0.catalog.origin(target).await?,
+        );
+        let undelete = |tx: &mut Transaction| {
+            deleted::undelete(
+                tx,
+                (&which.name, which.id),
+                (target, may_replace),
+                (&change, &origin),
+                &capacity,
+            )
+        };
+        if log::update(&store, undelete).await? {
+            tokio::time::sleep(TAKEOVER_WAIT).await;
+        }
+        while log::update(&store, |tx| deleted::continue_move(tx, target)).await? {}
+        Ok(())
+    }
+
+    /// Erases one.
+    pub async fn purge(&self, which: &DeletedSummary) -> Result<(), Error> {
+        let store = self.store().await?;
+        while log::update(&store, |tx| deleted::erase(tx, &which.name, which.id)).await? {}
+        Ok(())
+    }
+}
