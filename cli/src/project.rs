@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use euston_machine::text_file;
-pub(crate) use euston_project::File;
+pub(crate) use euston_project::Settings as File;
 use euston_project::{SpinManifest, values};
 use euston_spin::MANIFEST_FILE;
 
 pub(crate) const FILE: &str = "euston.toml";
 /// The label on everything that `euston deploy` creates. Its value is the workload's name.
-pub(crate) const NAME_LABEL: &str = "euston.dev/deploy";
+pub(crate) const NAME_LABEL: &str = euston_api::release::APPLICATION;
 
 /// The label selector for the objects of a workload.
 pub(crate) fn selector(name: &str) -> String {
@@ -115,6 +115,7 @@ pub(crate) fn current() -> anyhow::Result<Option<Identity>> {
         None if Path::new(MANIFEST_FILE).exists() => (File::default(), MANIFEST_FILE.into()),
         None => return Ok(None),
     };
+    let file = file.base;
     let name = match file.name {
         Some(name) => name,
         None if is_toml(&source) => {

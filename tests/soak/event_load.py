@@ -13,6 +13,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from applications import create
 from cluster import GUESTS, REQUEST_ERRORS, Cluster, wait_for
 from network import CLIENT, address
+from releases import NAME, Releases
 
 NAMESPACE, NODE_PORT = "events", 30084
 BROKER_URL = f"http://broker-ingress.knative-eventing.svc.cluster.local/{NAMESPACE}/default"
@@ -29,10 +30,11 @@ class Events:
         self._numbers = itertools.count()
         self._lock = threading.Lock()
         self._accepted: set[str] = set()
-        self._delivered: dict[str, Counter[str]] = {name: Counter() for name in TRIGGERS}
+        self._delivered: dict[str, Counter[str]] = {name: Counter() for name in [*TRIGGERS, NAME]}
         self._is_checking = False
         self._publishers = threading.Semaphore(PUBLISHERS)
         self._deploy(self._serve())
+        self.releases = Releases(cluster, NAMESPACE)
         self.check()
         for publish in [self._publish_from_pod] * (PUBLISHERS - 1) + [self._publish_to_api]:
             threading.Thread(target=self._run, args=[publish], daemon=True).start()
@@ -98,7 +100,7 @@ class Events:
 
             def do_POST(self) -> None:
                 data = self.rfile.read(int(self.headers["content-length"]))
-                self.send_response(receive(self.path.strip("/"), self.headers["ce-id"], data))
+                self.send_response(receive(self.path.split("/")[1], self.headers["ce-id"], data))
                 self.send_header("content-length", "0")
                 self.end_headers()
 

@@ -148,6 +148,7 @@ def soak(binary: Path, directory: Path, minutes: float | None, seed: int, only: 
     rounds = faults.all() | Runbooks(cluster, load, applications[0], bank, events, dice).all()
     health = Health(cluster, binary, list(PROBES))
     rounds |= StorageFaults(cluster, health, load, bank, dice).all()
+    rounds |= events.releases.all()
     if greedy is not None:
         rounds["greedy"] = greedy.round
     kinds = only or list(rounds)

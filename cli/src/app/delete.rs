@@ -159,7 +159,10 @@ async fn tagged_repository(target: &Target, app: &App, templates: &[&Value]) -> 
 }
 
 async fn execute(target: &Target, mut plan: Plan) -> anyhow::Result<Report> {
-    for (kind, name) in &plan.objects {
+    // While the Service exists, a controller would create the release's Triggers again.
+    let mut objects = Vec::from_iter(&plan.objects);
+    objects.sort_by_key(|(kind, _)| *kind != "Service");
+    for (kind, name) in objects {
         target.delete(kind, name).await?;
     }
     // Only the tag: the registry prunes the images once no workload of any namespace uses them.

@@ -9,6 +9,7 @@ mod health;
 mod logs;
 mod lookup;
 mod model;
+mod queues;
 mod references;
 mod releases;
 mod rollback;

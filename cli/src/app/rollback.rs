@@ -15,7 +15,7 @@ use super::releases::{self, Release, State, content, images, spec_fields};
 use super::session::{Session, bounded};
 use super::wait::{self, Outcome};
 use super::{health, lookup, status};
-use crate::deploy::Target;
+use crate::deploy::{Target, events};
 use crate::output::{self, Format};
 
 /// How often a Deployment is read until its controller has recorded the current template as a revision.
@@ -47,7 +47,12 @@ pub(super) async fn run(session: &Session, args: &RollbackArgs) -> anyhow::Resul
         (active, is_changed) = (Some(release), true);
         let left = args.timeout.saturating_sub(started.elapsed());
         match wait::until_ready(target, app, left, |now| has_template(now, template)).await? {
-            Outcome::Ready => return report(session, app, release, &skipped),
+            Outcome::Ready => {
+                let subscribed =
+                    Box::pin(events::wait_for_release(target, app.name(), release.set));
+                output::warnings(&bounded(subscribed).await?);
+                return report(session, app, release, &skipped);
+            }
             Outcome::Crashed(why) => skipped.push(format!("revision {revision} crashes: {why}")),
         }
     }

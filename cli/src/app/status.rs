@@ -14,7 +14,7 @@ use super::health::{self, Children};
 use super::model::{App, age, id, name};
 use super::releases::{images, releases};
 use super::session::Session;
-use super::{logs, lookup};
+use super::{logs, lookup, queues};
 use crate::deploy::json::{items, text};
 use crate::deploy::{Target, url};
 use crate::output::{self, Format};
@@ -185,6 +185,7 @@ struct Status<'a> {
     /// Only their names.
     variables: Vec<&'a str>,
     releases: Vec<ReleaseSummary<'a>>,
+    events: Vec<queues::Queue>,
     traps: Vec<Trap>,
     /// As in `euston status`.
     problems: &'a [Problem],
@@ -219,6 +220,7 @@ pub(super) async fn show(session: &Session, argument: &Name) -> anyhow::Result<(
         rollout_check: health::rollout_check(app),
         variables: variables.map(|one| text(&one["name"])).collect(),
         releases: releases.collect(),
+        events: queues::load(target, app, &routes.services).await?,
         traps: traps(target, app).await,
         problems: &routes.problems,
     };
@@ -302,6 +304,9 @@ impl Status<'_> {
         }
         if !self.problems.is_empty() {
             write!(out, "\n{}", status::describe(self.problems, 0))?;
+        }
+        if !self.events.is_empty() {
+            write!(out, "\n{}", queues::table(&self.events))?;
         }
         let rows = Vec::from_iter(self.releases.iter().map(|release| {
             vec![

@@ -26,6 +26,7 @@ pub(super) struct Applied {
     pub(super) removed: Vec<String>,
     /// The Deployment before the change, or null.
     pub(super) previous: Value,
+    pub(super) events: Option<events::Changes>,
 }
 
 /// The objects that an earlier deployment created.
@@ -111,7 +112,10 @@ pub(super) async fn run(
     let current = current_replicas(&existing.deployment).filter(|_| plan.workload.kind() != "Job");
     let current_port = u16::try_from(url::node_port(&existing.service)).ok();
     let current_port = current_port.filter(|port| *port != 0);
+    let events =
+        events::Changes::prepare(target, plan, args, &existing.deployment, warnings).await?;
     let choices = Choices {
+        lists_events: events.is_some(),
         replicas: args.replicas.or(current).unwrap_or(1).max(1),
         node_port: args.node_port.or(current_port),
         https: domains::prepare(target, plan, &existing.ingress).await?,
@@ -126,7 +130,6 @@ pub(super) async fn run(
         }
         validated = write(target, args, &object, true).await?;
     }
-    let events = events::Changes::prepare(target, plan, args).await?;
     if let Some(port) = args.node_port.filter(|port| Some(*port) != current_port) {
         url::ensure_free(target, port.into()).await?;
     }
@@ -135,11 +138,19 @@ pub(super) async fn run(
     let images = ImageClient::new(target.client.clone());
     let tag = format!("{}:deploy", plan.repository);
     images.push_untagged(&tag, source.package()).await?;
-    migrate::run(target, &plan.data.migrations, migrated).await?;
+    migrate::run(
+        (target, args.context()),
+        &plan.data.migrations,
+        migrated,
+        warnings,
+    )
+    .await?;
+    if let Some(events) = &events {
+        events.begin(target, plan, &existing.deployment).await?;
+    }
     for kind in &existing.obsolete {
         target.delete(kind, name).await?;
     }
-    events.write(target).await?;
     for object in &objects {
         let written = write(target, args, object, false).await?;
         if object["kind"] == "Service" && choices.node_port.is_none() {
@@ -150,13 +161,12 @@ pub(super) async fn run(
     let ingress = objects.iter().find(|object| object["kind"] == "Ingress");
     let ingress = ingress.unwrap_or(&Value::Null);
     removed.extend(removals::of_ingress(&existing.ingress, ingress));
-    removed.extend(events.remove(target).await?);
     warnings.extend(removed.iter().map(|what| format!("removed the {what}")));
     images.push_tag(&tag, source.package()).await?;
-    warnings.extend(events.wait(target).await?);
     Ok(Applied {
         replicas: choices.replicas,
         removed,
+        events,
         previous: existing.deployment,
     })
 }

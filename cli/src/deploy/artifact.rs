@@ -10,10 +10,11 @@ use euston_project::values::{DEFAULT_LABEL, Sql};
 use euston_sandbox::{ImageInfo, inspect};
 
 use super::args::DeployArgs;
-use super::data::Script;
+use super::data::{Script, Work};
 use super::plan::{Guest, Inputs, Plan};
 use super::variables;
 use crate::db::client::read_script;
+use crate::db::migrations::Folder;
 use crate::image::Source;
 use crate::output;
 
@@ -53,18 +54,12 @@ impl Artifact {
             Some(project) => (Guest::Spin(&project.app), project.inputs.clone()),
             None if Export::HTTP.is_in(exports) => (Guest::HttpHandler, vec![args.path.clone()]),
             None if Export::MESSAGING.is_in(exports) && !Export::COMMAND.is_in(exports) => {
-                anyhow::bail!(
-                    "cannot deploy {}: a message handler needs subjects. Push it with `euston image push`, and create a Deployment \
-                 whose pods have the annotation {}",
-                    args.path.display(),
-                    euston_api::scaling::SUBSCRIPTIONS
-                )
+                (Guest::MessageHandler, vec![args.path.clone()])
             }
             None => (Guest::Command, vec![args.path.clone()]),
         };
         inputs.extend(args.runtime_config_file.clone());
-        let scripts = args.sqlite.iter().map(|sql| script(sql, &mut inputs));
-        let scripts = scripts.collect::<anyhow::Result<_>>()?;
+        let scripts = scripts(args, &mut inputs)?;
         let app = source.project.as_ref().map(|project| &project.app);
         let env = variables::load(args, app, &mut inputs)?;
         let unused = app.map(|app| variables::unused(app, &args.path, &env));
@@ -115,27 +110,39 @@ impl Artifact {
     }
 }
 
-/// Adds its file, if it has one, to `inputs`.
-fn script(sql: &Sql, inputs: &mut Vec<PathBuf>) -> anyhow::Result<Script> {
-    Ok(match sql {
-        Sql::Statement(sql) => Script {
-            label: DEFAULT_LABEL.to_owned(),
-            origin: format!(
-                "{:?}",
-                sql.chars().take(ORIGIN_CHARS_MAX).collect::<String>()
-            ),
-            sql: sql.clone(),
-        },
-        Sql::File { path, label } => {
-            inputs.push(path.clone());
-            let sql = File::open(path).map_err(Into::into).and_then(read_script);
-            Script {
-                label: label.clone(),
-                origin: format!("@{}", path.display()),
-                sql: sql.with_context(|| format!("--sqlite: cannot read {}", path.display()))?,
-            }
+/// Adds their files and directories to `inputs`.
+fn scripts(args: &DeployArgs, inputs: &mut Vec<PathBuf>) -> anyhow::Result<Vec<Script>> {
+    let mut scripts = Vec::new();
+    if let Some(project) = &args.project {
+        for (label, dir) in project.file.migrations.clone() {
+            let dir = project.directory.join(dir);
+            scripts.push(Script {
+                label,
+                work: Work::Once(Folder::read(&dir)?),
+            });
+            inputs.push(dir);
         }
-    })
+    }
+    for sql in &args.sqlite {
+        let (label, origin, sql) = match sql {
+            Sql::Statement(sql) => {
+                let start = String::from_iter(sql.chars().take(ORIGIN_CHARS_MAX));
+                (DEFAULT_LABEL, format!("--sqlite {start:?}"), sql.clone())
+            }
+            Sql::File { path, label } => {
+                inputs.push(path.clone());
+                let sql = File::open(path).map_err(Into::into).and_then(read_script);
+                let sql =
+                    sql.with_context(|| format!("--sqlite: cannot read {}", path.display()))?;
+                (label.as_str(), format!("--sqlite @{}", path.display()), sql)
+            }
+        };
+        scripts.push(Script {
+            label: label.to_owned(),
+            work: Work::Always { origin, sql },
+        });
+    }
+    Ok(scripts)
 }
 
 fn has_large_p2_handler(source: &Source) -> bool {

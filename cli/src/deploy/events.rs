@@ -1,67 +1,77 @@
-//! The Broker, Triggers and PingSources that `[events]` of `euston.toml` declares.
+//! The Broker, Triggers and PingSources that `[events]` of `euston.toml` declares. The pod template lists the latter two, and a
+//! controller writes them as the rollout proceeds.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use euston_knative::eventing::{Delivery, Kind};
+use euston_api::release::{DECLARED, Declaration, EVENTS, Kind, annotate};
+use euston_knative::eventing::{self, DRAINING, HELD, Spec};
 use serde_json::{Value, json};
 
 use super::args::DeployArgs;
 use super::json::{items, number, text};
-use super::plan::Plan;
+use super::plan::{Plan, Workload};
 use super::target::Target;
-use crate::project::NAME_LABEL;
+use crate::project::{NAME_LABEL, selector};
 
 const READY_WAIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);
+
+pub(super) fn declarations(plan: &Plan, args: &DeployArgs) -> Vec<Declaration> {
+    let (Some(events), Some(project)) = (&plan.events, &args.project) else {
+        return Vec::new();
+    };
+    let declare = |kind: Kind, name: &str, path: &Option<String>, mut spec: Value| {
+        let annotations = match kind {
+            Kind::Trigger => &project.file.subscription_annotations,
+            Kind::PingSource => &project.file.schedule_annotations,
+        };
+        remove_nulls(&mut spec);
+        Declaration {
+            kind,
+            name: format!("{}-{name}", plan.name),
+            path: path.clone(),
+            annotations: annotations.get(name).cloned().unwrap_or_default(),
+            spec,
+        }
+    };
+    let subscriptions = events.subscriptions.iter().map(|one| {
+        let has_filter = one.type_.is_some() || one.source.is_some();
+        let filter =
+            has_filter.then(|| json!({"attributes": {"type": one.type_, "source": one.source}}));
+        let spec = json!({"broker": events.broker, "filter": filter});
+        declare(Kind::Trigger, &one.name, &one.path, spec)
+    });
+    let schedules = events.schedules.iter().map(|one| {
+        let content_type = one.data.as_ref().map(|data| match serde_json::from_str::<Value>(data) {
+            Ok(_) => "application/json",
+            Err(_) => "text/plain",
+        });
+        let spec = json!({"schedule": one.schedule, "timezone": one.timezone, "contentType": content_type, "data": one.data});
+        declare(Kind::PingSource, &one.name, &one.path, spec)
+    });
+    subscriptions.chain(schedules).collect()
+}
 
 /// The Broker is first. It has no label, because applications share it.
 pub(super) fn manifests(plan: &Plan, args: &DeployArgs) -> Vec<Value> {
     let Some(events) = &plan.events else {
         return Vec::new();
     };
-    let object = |kind: Kind, name: &str, spec: Value| {
-        let metadata = match kind {
-            Kind::Broker => json!({"name": name, "namespace": args.namespace}),
-            _ => json!({
-                "name": format!("{}-{name}", plan.name), "namespace": args.namespace, "labels": {NAME_LABEL: plan.name},
-            }),
-        };
-        let version = format!("{}/v1", kind.group());
-        let mut object =
-            json!({"apiVersion": version, "kind": kind.name(), "metadata": metadata, "spec": spec});
-        remove_nulls(&mut object);
-        object
-    };
-    let destination = |path: &Option<String>| json!({"ref": {"apiVersion": "v1", "kind": "Service", "name": plan.name}, "uri": path});
-    let mut objects = vec![object(Kind::Broker, &events.broker, Value::Null)];
-    for one in &events.subscriptions {
-        let has_filter = one.type_.is_some() || one.source.is_some();
-        let filter =
-            has_filter.then(|| json!({"attributes": {"type": one.type_, "source": one.source}}));
-        // Any option replaces all those of the Broker.
-        let delivery = (one.retries.is_some() || one.timeout.is_some()).then(|| {
-            let timeout = one
-                .timeout
-                .map(|limit| format!("PT{}S", limit.as_secs_f64()));
-            json!({"retry": one.retries.unwrap_or(Delivery::default().retries), "timeout": timeout})
-        });
-        let spec = json!({"broker": events.broker, "filter": filter, "subscriber": destination(&one.path), "delivery": delivery});
-        objects.push(object(Kind::Trigger, &one.name, spec));
+    let mut objects = vec![
+        json!({"apiVersion": "eventing.knative.dev/v1", "kind": "Broker", "metadata": {"name": events.broker}}),
+    ];
+    for declared in declarations(plan, args) {
+        let mut object = Value::Null;
+        declared.write(&plan.name, &mut object);
+        // Without the record, the controller leaves it alone until its release arrives.
+        object["metadata"]["annotations"] =
+            json!(Some(&declared.annotations).filter(|all| !all.is_empty()));
+        objects.push(object);
     }
-    for one in &events.schedules {
-        let content_type =
-            one.data
-                .as_ref()
-                .map(|data| match serde_json::from_str::<Value>(data) {
-                    Ok(_) => "application/json",
-                    Err(_) => "text/plain",
-                });
-        let spec = json!({
-            "schedule": one.schedule, "timezone": one.timezone, "contentType": content_type, "data": one.data,
-            "sink": destination(&one.path),
-        });
-        objects.push(object(Kind::PingSource, &one.name, spec));
+    for object in &mut objects {
+        object["metadata"]["namespace"] = json!(args.namespace);
+        remove_nulls(object);
     }
     objects
 }
@@ -73,103 +83,253 @@ fn remove_nulls(value: &mut Value) {
     }
 }
 
-fn kind_and_name(object: &Value) -> (&str, &str) {
-    (text(&object["kind"]), text(&object["metadata"]["name"]))
+fn name(object: &Value) -> &str {
+    text(&object["metadata"]["name"])
 }
 
-/// What a deployment writes and deletes.
-#[derive(Default)]
+fn has(object: &Value, flag: &str) -> bool {
+    object["metadata"]["annotations"][flag] == "true"
+}
+
+/// The annotation of a Deployment's or ReplicaSet's template.
+fn listed(workload: &Value) -> Option<&str> {
+    workload["spec"]["template"]["metadata"]["annotations"][EVENTS].as_str()
+}
+
+async fn own_objects(target: &Target, application: &str) -> anyhow::Result<Vec<(Kind, Value)>> {
+    let mut own = Vec::new();
+    for kind in Kind::ALL {
+        let all = target.list_optional(kind.name()).await?.into_iter();
+        own.extend(
+            all.filter(|one| one["metadata"]["labels"][NAME_LABEL] == application)
+                .map(|one| (kind, one)),
+        );
+    }
+    Ok(own)
+}
+
+fn is_among(wanted: &[Declaration], kind: Kind, object: &Value) -> bool {
+    wanted
+        .iter()
+        .any(|one| one.kind == kind && one.name == name(object))
+}
+
+/// What a deployment changes.
 pub(super) struct Changes {
-    wanted: Vec<Value>,
-    obsolete: Vec<(&'static str, Value)>,
+    /// If it is missing.
+    broker: Option<Value>,
+    wanted: Vec<Declaration>,
+    live: Vec<(Kind, Value)>,
 }
 
 impl Changes {
-    /// Has the server validate each object. Without a project, the existing objects stay.
+    /// Has the server validate each object. `None` without a project, or if the application has never had events.
     pub(super) async fn prepare(
         target: &Target,
         plan: &Plan,
         args: &DeployArgs,
-    ) -> anyhow::Result<Self> {
-        let mut changes = Self::default();
+        previous: &Value,
+        warnings: &mut Vec<String>,
+    ) -> anyhow::Result<Option<Self>> {
         if args.project.is_none() {
-            return Ok(changes);
+            return Ok(None);
         }
-        let is_own = |object: &Value| object["metadata"]["labels"][NAME_LABEL] == plan.name;
         if plan.events.is_some() {
             let listed = target.list("Broker", "").await;
             listed.context("[events] needs a cluster that has Brokers, and rights on them")?;
         }
+        let mut broker = None;
         for object in manifests(plan, args) {
-            let (kind, name) = kind_and_name(&object);
+            let (kind, name) = (text(&object["kind"]), name(&object));
             let live = target.get(kind, name).await?;
             if !live.is_null() {
                 if kind == "Broker" {
                     continue;
                 }
                 ensure!(
-                    is_own(&live),
+                    live["metadata"]["labels"][NAME_LABEL] == plan.name,
                     "{kind} {name} exists and belongs to another application; delete it or choose another name"
                 );
                 ensure!(
                     live["spec"]["broker"] == object["spec"]["broker"],
-                    "Trigger {name} cannot move to another Broker; delete it when its backlog is empty"
+                    "Trigger {name} cannot move to another Broker; give the subscription another name"
                 );
             }
             target.apply(&object, true).await?;
-            changes.wanted.push(object);
+            if kind == "PingSource" {
+                let (_, report) = Spec::read(eventing::Kind::PingSource, &object);
+                warnings.extend(
+                    report
+                        .warnings
+                        .iter()
+                        .map(|why| format!("{kind} {name}: {why}")),
+                );
+            } else if kind == "Broker" {
+                broker = Some(object);
+            }
         }
-        for kind in ["Trigger", "PingSource"] {
-            for live in target.list_optional(kind).await? {
-                let id = (kind, text(&live["metadata"]["name"]));
-                if is_own(&live) && changes.wanted.iter().all(|one| kind_and_name(one) != id) {
-                    changes.obsolete.push((kind, live));
+        let (wanted, live) = (
+            declarations(plan, args),
+            own_objects(target, &plan.name).await?,
+        );
+        let has_events = plan.events.is_some() || !live.is_empty() || listed(previous).is_some();
+        Ok(has_events.then_some(Self {
+            broker,
+            wanted,
+            live,
+        }))
+    }
+
+    /// Creates the Broker. Earlier releases that list no subscriptions get the present ones, for a rollback.
+    pub(super) async fn begin(
+        &self,
+        target: &Target,
+        plan: &Plan,
+        previous: &Value,
+    ) -> anyhow::Result<()> {
+        if let Some(broker) = &self.broker {
+            target.apply(broker, false).await?;
+        }
+        if !previous.is_null() && listed(previous).is_none() {
+            let active = self
+                .live
+                .iter()
+                .filter(|(_, one)| !has(one, DRAINING) && !has(one, HELD));
+            let present = json!(Vec::from_iter(
+                active.map(|(kind, one)| Declaration::of(*kind, one))
+            ));
+            for set in target.list("ReplicaSet", &selector(&plan.name)).await? {
+                if of_release(&set).is_none() {
+                    set_annotation(target, "ReplicaSet", &set, EVENTS, &present.to_string())
+                        .await?;
                 }
             }
         }
-        Ok(changes)
-    }
-
-    pub(super) async fn write(&self, target: &Target) -> anyhow::Result<()> {
-        for object in &self.wanted {
-            target.apply(object, false).await?;
+        for (kind, object) in &self.live {
+            if plan.workload == Workload::Job {
+                set_annotation(target, kind.name(), object, DRAINING, "true").await?;
+            } else if Declaration::recorded(object).is_none() {
+                let declared = json!(Declaration::of(*kind, object)).to_string();
+                set_annotation(target, kind.name(), object, DECLARED, &declared).await?;
+            }
         }
         Ok(())
     }
 
-    /// Deletes the objects that are no longer declared, and describes each.
-    pub(super) async fn remove(&self, target: &Target) -> anyhow::Result<Vec<String>> {
-        let mut removed = Vec::new();
-        for (kind, object) in &self.obsolete {
-            let (name, queue) = (
-                text(&object["metadata"]["name"]),
-                &object["status"]["queue"],
-            );
-            target.delete(kind, name).await?;
-            removed.push(
-                match number(&queue["backlog"]) + number(&queue["deadLetters"]) {
-                    0 => format!("{kind} {name}"),
-                    count => format!("{kind} {name} and its {count} undelivered events"),
-                },
-            );
-        }
+    /// To be called after the rollout. Returns what is no longer declared.
+    pub(super) async fn finish(
+        &self,
+        target: &Target,
+        workload: &Value,
+        warnings: &mut Vec<String>,
+    ) -> anyhow::Result<Vec<String>> {
+        let gone = self.live.iter().filter(|(kind, one)| {
+            !is_among(&self.wanted, *kind, one) && !has(one, DRAINING) && !has(one, HELD)
+        });
+        let removed =
+            Vec::from_iter(gone.map(|(kind, one)| format!("{} {}", kind.name(), name(one))));
+        warnings.extend(removed.iter().map(|what| format!("removed the {what}")));
+        warnings.extend(wait(target, name(workload), listed(workload), &self.wanted).await?);
         Ok(removed)
     }
+}
 
-    /// Waits until the objects are ready, so that a Trigger gets the next event. Returns a warning for each that is not.
-    pub(super) async fn wait(&self, target: &Target) -> anyhow::Result<Vec<String>> {
-        let (started, mut warnings) = (Instant::now(), Vec::new());
-        for (kind, name) in self.wanted.iter().map(kind_and_name) {
-            while let Some(why) = why_not_ready(&target.get(kind, name).await?) {
-                if started.elapsed() > READY_WAIT {
-                    warnings.push(format!("{kind} {name} is not ready: {why}"));
-                    break;
-                }
-                tokio::time::sleep(POLL).await;
-            }
+async fn set_annotation(
+    target: &Target,
+    kind: &str,
+    object: &Value,
+    key: &str,
+    value: &str,
+) -> anyhow::Result<()> {
+    let mut patch = json!({"kind": kind, "metadata": {"name": name(object)}});
+    annotate(&mut patch, key, Some(value));
+    target.merge(&patch, false).await.map(drop)
+}
+
+fn of_release(set: &Value) -> Option<Vec<Declaration>> {
+    Declaration::parse_all(listed(set).or(set["metadata"]["annotations"][EVENTS].as_str())?).ok()
+}
+
+/// Waits for the subscriptions of the ReplicaSet that a rollback has returned to, and returns warnings.
+pub(crate) async fn wait_for_release(
+    target: &Target,
+    application: &str,
+    set: &Value,
+) -> anyhow::Result<Vec<String>> {
+    match of_release(set) {
+        // The controller needs no rights of the user's.
+        Some(wanted) if target.list("Trigger", &selector(application)).await.is_ok() => {
+            wait(target, application, listed(set), &wanted).await
         }
-        Ok(warnings)
+        _ => Ok(Vec::new()),
     }
+}
+
+/// Waits until the objects are ready, so that a Trigger gets the next event. `annotation` is that of the template.
+async fn wait(
+    target: &Target,
+    application: &str,
+    annotation: Option<&str>,
+    wanted: &[Declaration],
+) -> anyhow::Result<Vec<String>> {
+    let (mut started, mut warnings) = (Instant::now(), Vec::new());
+    let live = loop {
+        let live = own_objects(target, application).await?;
+        let collecting = Vec::from_iter(
+            live.iter()
+                .map(|(_, one)| one)
+                .filter(|one| !has(one, DRAINING)),
+        );
+        let is_final = |one: &&Value| {
+            !has(one, HELD) && Declaration::recorded(one).is_some_and(|it| wanted.contains(&it))
+        };
+        if (collecting.len() == wanted.len() && collecting.iter().all(is_final))
+            || started.elapsed() > READY_WAIT
+        {
+            break live;
+        }
+        tokio::time::sleep(POLL).await;
+    };
+    ensure!(
+        listed(&target.get("Deployment", application).await?) == annotation,
+        "{application} was changed after its rollout; see `euston app status {application}`"
+    );
+    started = Instant::now();
+    for declared in wanted {
+        let (kind, name) = (declared.kind.name(), &declared.name);
+        // This undoes changes by kubectl, and stands in for the controller that earlier servers lack.
+        let write = |object: &mut Value| {
+            declared.write(application, object);
+            Ok(())
+        };
+        target.upsert(kind, name, write).await?;
+        while let Some(why) = why_not_ready(&target.get(kind, name).await?) {
+            if started.elapsed() > READY_WAIT {
+                warnings.push(format!("{kind} {name} is not ready: {why}"));
+                break;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+    for (kind, object) in live
+        .iter()
+        .filter(|(kind, one)| !is_among(wanted, *kind, one))
+    {
+        let (kind, name, queue) = (kind.name(), name(object), &object["status"]["queue"]);
+        let command = format!(
+            "`kubectl delete {} {name} -n {}`",
+            kind.to_lowercase(),
+            target.namespace
+        );
+        match number(&queue["backlog"]) + number(&queue["deadLetters"]) {
+            _ if !has(object, DRAINING) => warnings.push(format!(
+                "{kind} {name} still gets new events; upgrade the servers, or run {command} when its backlog is empty"
+            )),
+            0 => {}
+            count => warnings.push(format!("{kind} {name} stays until its {count} events are delivered; {command} discards them")),
+        }
+    }
+    Ok(warnings)
 }
 
 fn why_not_ready(object: &Value) -> Option<&str> {

@@ -7,8 +7,10 @@ use euston_api::canary::ROLLOUT_CHECK;
 use euston_api::ingress::TLS_ACME;
 use euston_api::keyvalue;
 use euston_api::labels::RESTART_ON_CONFIG_CHANGE;
+use euston_api::release::{DELIVERY_PATHS, EVENTS};
 use euston_api::scaling::{
-    REPLICAS_MAX, REPLICAS_MIN, REQUESTS_PER_POD, SANDBOX_REQUESTS, SCALE_TO_ZERO,
+    REPLICAS_MAX, REPLICAS_MIN, REQUESTS_AT_ONCE, REQUESTS_PER_POD, SANDBOX_REQUESTS,
+    SCALE_TO_ZERO, SUBSCRIPTIONS,
 };
 use euston_images::Digest;
 use euston_spin::{BucketScope, RUNTIME_CONFIG_PATH};
@@ -21,6 +23,7 @@ use super::{buckets, events};
 use crate::project::{File, NAME_LABEL};
 
 const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
+const CONSUMER_GROUP: &str = "euston.dev/consumer-group";
 
 /// Where the certificate of the domains comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,6 +46,8 @@ pub(super) struct Choices {
     /// The pods' annotations for their data.
     pub(super) data: BTreeMap<String, String>,
     pub(super) scope: BucketScope,
+    /// Whether the template lists its subscriptions and schedules, even if it has none.
+    pub(super) lists_events: bool,
 }
 
 /// The objects of a first deployment to a cluster with every feature.
@@ -51,6 +56,7 @@ pub(super) fn plain(plan: &Plan, args: &DeployArgs) -> anyhow::Result<Vec<Value>
         replicas: args.replicas.unwrap_or(1),
         node_port: args.node_port,
         https: Https::Acme,
+        lists_events: plan.events.is_some(),
         data: plan.data.annotations.clone(),
         scope: args.bucket_scope.unwrap_or(BucketScope::Namespace),
     };
@@ -115,6 +121,24 @@ pub(super) fn render(
     annotate(&mut template, SANDBOX_REQUESTS, args.sandbox_requests);
     let timeout = file.request_timeout.map(|limit| limit.as_secs());
     annotate(&mut template, REQUEST_TIMEOUT, timeout);
+    annotate(&mut template, REQUESTS_AT_ONCE, file.requests_at_once);
+    let subjects = (!file.subjects.is_empty()).then(|| file.subjects.join(","));
+    annotate(&mut template, SUBSCRIPTIONS, subjects);
+    annotate(&mut template, CONSUMER_GROUP, file.consumer_group.as_ref());
+    let declared = events::declarations(plan, args);
+    let lists_events = choices.lists_events && plan.workload != Workload::Job;
+    annotate(&mut template, EVENTS, lists_events.then(|| json!(declared)));
+    let paths = Vec::from_iter(
+        declared
+            .iter()
+            .map(|one| one.path.as_deref().unwrap_or("/")),
+    );
+    let is_protected = file.protect_event_paths && !paths.is_empty();
+    annotate(
+        &mut template,
+        DELIVERY_PATHS,
+        is_protected.then(|| paths.join(" ")),
+    );
     let mut workload = if plan.workload == Workload::Job {
         template["spec"]["restartPolicy"] = json!("Never");
         let spec = json!({"completions": replicas, "parallelism": replicas, "backoffLimit": 0, "template": template});
@@ -223,6 +247,9 @@ fn pod_spec(plan: &Plan, args: &DeployArgs, file: &File) -> Value {
     set_list(&mut container, "volumeMounts", mounts);
     // Few guests call the API server, and a token costs a request and files for each pod.
     let mut spec = json!({"containers": [container], "automountServiceAccountToken": false});
+    if let Some(period) = file.grace_period {
+        spec["terminationGracePeriodSeconds"] = json!(period.as_secs());
+    }
     set_list(&mut spec, "volumes", volumes);
     spec
 }

@@ -12,7 +12,7 @@ mod build;
 mod changes;
 mod data;
 mod domains;
-mod events;
+pub(crate) mod events;
 pub(crate) mod json;
 mod logs;
 mod manifests;
@@ -85,7 +85,9 @@ async fn once(args: &DeployArgs, global: &Global) -> anyhow::Result<()> {
     artifact.print_warnings();
     if args.dry_run {
         if !plan.data.migrations.is_empty() {
-            eprintln!("warning: the manifests do not include the scripts of stores.sqlite");
+            eprintln!(
+                "warning: the manifests do not include the SQL of stores.migrations and stores.sqlite"
+            );
         }
         if plan.events.is_some() && args.namespace.is_none() {
             eprintln!("warning: K_SINK assumes the namespace default; use --namespace");

@@ -16,7 +16,7 @@ use euston_spin::{
 use super::args::DeployArgs;
 use super::data::{Data, Script, Store};
 use super::variables::{Environment, Setting};
-use crate::project::workload_name;
+use crate::project::{File, workload_name};
 
 /// The key of the runtime configuration in the Secret.
 pub(super) const CONFIG_KEY: &str = "runtime-config.toml";
@@ -27,6 +27,7 @@ const SINK: &str = "K_SINK";
 pub(super) enum Guest<'a> {
     Spin(&'a App),
     HttpHandler,
+    MessageHandler,
     Command,
 }
 
@@ -229,9 +230,11 @@ impl Plan {
         self.buckets
             .extend(stores.filter_map(|label| config.key_value_store(label).bucket()));
         let is_remote = |label: &str| config.libsql_server(label).is_some();
-        if let Some(Script { label, .. }) = scripts.iter().find(|one| is_remote(&one.label)) {
+        if let Some(script) = scripts.iter().find(|one| is_remote(&one.label)) {
             bail!(
-                "--sqlite: {label:?} is on a libSQL server; run the SQL with that server's tools"
+                "{}: {:?} is on a libSQL server; run the SQL with that server's tools",
+                script.setting(),
+                script.label
             );
         }
         let labels = app
@@ -256,6 +259,7 @@ fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
         Guest::Spin(app) if !app.command.is_empty() => Workload::Job,
         Guest::Spin(app) if !app.trigger_types().contains(&euston_spin::HTTP) => Workload::Worker,
         Guest::Spin(_) | Guest::HttpHandler => Workload::Http(args.port.unwrap_or(80)),
+        Guest::MessageHandler => Workload::Worker,
         Guest::Command => args.port.map_or(Workload::Job, Workload::Tcp),
     };
     ensure!(
@@ -266,13 +270,14 @@ fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
         args.domain.is_empty() || workload.port().is_some(),
         "a domain requires a guest that serves HTTP"
     );
-    let file = args.project.as_ref().map(|project| &project.file);
+    let no_file = File::default();
+    let file = args.project.as_ref().map_or(&no_file, |one| &one.file);
     for (setting, is_set) in [
         ("--sandbox-requests", args.sandbox_requests.is_some()),
-        ("rollout-check", file.is_some_and(|file| file.rollout_check)),
+        // A server on a socket also gets connections that no node reads.
         (
-            "limits.request-timeout",
-            file.is_some_and(|file| file.request_timeout.is_some()),
+            "protect-event-paths",
+            file.protect_event_paths && workload.port().is_some(),
         ),
     ] {
         ensure!(
@@ -280,9 +285,28 @@ fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
             "{setting} requires a guest that handles HTTP requests"
         );
     }
+    for (setting, is_set) in [
+        ("rollout-check", file.rollout_check),
+        ("limits.request-timeout", file.request_timeout.is_some()),
+        ("limits.requests-at-once", file.requests_at_once.is_some()),
+    ] {
+        ensure!(
+            !is_set || matches!(workload, Workload::Http(_) | Workload::Worker),
+            "{setting} requires a guest that handles HTTP requests, messages or cron events"
+        );
+    }
+    match (guest, file.subjects.is_empty()) {
+        (Guest::MessageHandler, true) => bail!(
+            "a message handler needs subjects; set `subscriptions` in [messaging] of euston.toml"
+        ),
+        (Guest::Spin(_) | Guest::Command, false) => {
+            bail!("[messaging] requires a component that exports a wasmcloud:messaging handler")
+        }
+        _ => {}
+    }
     let can_wake = match guest {
         Guest::Spin(app) => !app.needs_pod(),
-        _ => matches!(workload, Workload::Http(_)),
+        _ => matches!(workload, Workload::Http(_)) && file.subjects.is_empty(),
     };
     ensure!(
         args.scale_to_zero.is_none() || can_wake,

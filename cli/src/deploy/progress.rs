@@ -1,6 +1,7 @@
 //! Evaluates a rollout from the objects in the cluster. No I/O.
 
 use euston_api::canary;
+use euston_api::release::DISCONNECTED;
 use serde_json::Value;
 
 use super::json::{condition, items, number, text};
@@ -36,6 +37,11 @@ pub(super) fn rejection<'a>(deployment: &'a Value, previous: &Value) -> Option<&
 /// Why rollouts are not checked although the Deployment asks for it.
 pub(super) fn why_unchecked(deployment: &Value) -> Option<String> {
     Some(text(&check(deployment, canary::UNSUPPORTED)?["message"]).to_owned())
+}
+
+/// The message of a check that waits for the release's first traffic.
+pub(super) fn awaited_check(deployment: &Value) -> Option<&str> {
+    check(deployment, canary::Reason::NoTraffic.as_str())?["message"].as_str()
 }
 
 /// A Deployment is done when its new pods are ready and are the only ready endpoints. `slices` is `None` without a Service.
@@ -159,5 +165,6 @@ pub(crate) fn pod_problem(pod: &Value) -> Option<Progress> {
     if pod["status"]["phase"] == "Failed" {
         return Some(Progress::Failed(describe(&pod["status"], "")));
     }
-    condition(pod, "PodScheduled", "False").map(|state| Progress::Blocked(describe(state, "")))
+    let cause = condition(pod, "PodScheduled", "False").or(condition(pod, DISCONNECTED, "True"));
+    cause.map(|state| Progress::Blocked(describe(state, "")))
 }

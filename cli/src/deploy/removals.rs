@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::json::{items, text};
 
+const GRACE_PERIOD: &str = "terminationGracePeriodSeconds";
 /// Fields that are named by their entries.
 const LISTED: [&str; 4] = ["env", "envFrom", "volumeMounts", "volumes"];
 
@@ -33,6 +34,10 @@ pub(super) fn of_workload(before: &Value, after: &Value) -> Vec<String> {
         );
         let (before, after) = (&before["spec"], &after["spec"]);
         missing("field ", before, after, &mut removed);
+        // The API server replaces a removed one with its default.
+        if after[GRACE_PERIOD] == 30 && before[GRACE_PERIOD] != 30 {
+            removed.push(format!("grace period of {} s", before[GRACE_PERIOD]));
+        }
         let after = &after["containers"][0];
         let mut containers = items(&before["containers"]).iter();
         if let Some(before) = containers.find(|one| one["name"] == after["name"]) {
@@ -122,7 +127,7 @@ mod tests {
         let before = workload(
             json!({"euston.dev/scale-to-zero": "9s"}),
             json!({
-                "tolerations": [],
+                "tolerations": [], GRACE_PERIOD: 300,
                 "volumes": [{"name": "volume-0", "persistentVolumeClaim": {"claimName": "data"}}],
                 "containers": [{"name": "other"}, {
                     "name": "a", "resources": {"limits": {"cpu": "1"}},
@@ -137,7 +142,10 @@ mod tests {
         );
         let env = json!([{"name": "B", "value": "2"}, {"name": "C", "value": "2"}]);
         let containers = json!([{"name": "a", "resources": {}, "env": env}]);
-        let after = workload(Value::Null, json!({"containers": containers}));
+        let after = workload(
+            Value::Null,
+            json!({"containers": containers, GRACE_PERIOD: 30}),
+        );
         assert_eq!(
             of_workload(&before, &after),
             [
@@ -148,6 +156,7 @@ mod tests {
                 "volume data at /data",
                 "annotation euston.dev/scale-to-zero",
                 "field tolerations",
+                "grace period of 300 s",
                 "field resources.limits",
             ]
         );

@@ -31,6 +31,9 @@ pub(super) struct Deployed {
     domains: Vec<String>,
     removed: Vec<String>,
     seconds: f64,
+    /// Set if the rollout check waits for the first traffic.
+    #[serde(rename = "rolloutCheck", skip_serializing_if = "Option::is_none")]
+    rollout_check: Option<String>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -53,6 +56,9 @@ impl Deployed {
             .filter(|one| Some(*one) != self.url.as_ref())
         {
             eprintln!("Domain: {domain}");
+        }
+        if let Some(message) = &self.rollout_check {
+            eprintln!("{message}");
         }
         eprintln!("Deployed {kind}/{name} to namespace {namespace} of {cluster} in {seconds:.2} s");
         match &self.url {
@@ -83,7 +89,7 @@ pub(super) async fn run(
         spinner.set_message(format!("pushing to {}", target.server));
         let plan = apply::with_repository(target, args, plan).await;
         let plan = &plan.in_namespace(&target.namespace);
-        let applied = apply::run(target, args, (source, plan), migrated, &mut warnings).await?;
+        let mut applied = apply::run(target, args, (source, plan), migrated, &mut warnings).await?;
         let rollout = Rollout {
             kind: plan.workload.kind(),
             name: &plan.name,
@@ -93,6 +99,12 @@ pub(super) async fn run(
         };
         let workload = rollout.wait(target, &spinner).await?;
         warnings.extend(progress::why_unchecked(&workload));
+        if let Some(events) = &applied.events {
+            spinner.set_message("waiting for the subscriptions");
+            applied
+                .removed
+                .extend(events.finish(target, &workload, &mut warnings).await?);
+        }
         spinner.set_message("verifying the URL");
         let (url, domains) = urls(target, plan, &mut warnings).await?;
         Ok(Deployed {
@@ -106,6 +118,7 @@ pub(super) async fn run(
             url,
             domains,
             removed: applied.removed,
+            rollout_check: progress::awaited_check(&workload).map(str::to_owned),
             seconds: started.elapsed().as_secs_f64(),
             warnings: std::mem::take(&mut warnings),
         })

@@ -17,7 +17,7 @@ impl DeployArgs {
 
     /// A flag overrides its key, or the entry of the same name. Variables are combined when their files are read.
     fn merge(mut self, project: Project) -> anyhow::Result<Self> {
-        let (file, directory) = (project.file.clone(), &project.directory);
+        let (file, directory) = (project.file.base.clone(), &project.directory);
         let repository = file.repository.as_deref().map(args::repository).transpose();
         let repository = repository.map_err(|why| anyhow!("{FILE}: repository: {why}"))?;
         let config = file.runtime_config_file.map(|path| directory.join(path));

@@ -35,6 +35,7 @@ mod node;
 mod options;
 mod podcontrol;
 mod pods;
+mod release;
 mod reload;
 mod replicaset;
 mod run;

@@ -37,9 +37,14 @@ pub fn plain(status: StatusCode, text: &str) -> Response<Body> {
     response
 }
 
+/// The extension of a [`shed`] response of this node.
+#[derive(Clone, Copy)]
+pub(crate) struct Shed;
+
 /// The response to a request that is refused for lack of capacity.
 pub(crate) fn shed(text: &str) -> Response<Body> {
     let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, text);
+    response.extensions_mut().insert(Shed);
     response
         .headers_mut()
         .insert(header::RETRY_AFTER, header::HeaderValue::from_static("1"));

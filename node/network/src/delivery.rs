@@ -4,6 +4,7 @@
 //! over a new connection.
 
 use crate::body::{Body, holding, plain};
+use crate::event::{EVENT_OPTIONS, EventDelivery};
 use crate::extensions::{ForStandby, sender};
 use crate::handler::{Handlers, Undelivered};
 use crate::message::{normalize_response, strip_hop_by_hop};
@@ -16,6 +17,7 @@ use crate::standby::WarmStandby;
 use crate::table::ServiceTable;
 use crate::traffic::{FailureCause, Observer};
 use crate::{server, stream_client};
+use futures::future::Either;
 use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -147,7 +149,13 @@ impl Delivery {
         let inbound = self
             .observer
             .inbound(Some(&flow.from), &flow.to, &mut request);
-        let outcome = unless_revoked(policies, &flow, pin!(handle(request))).await;
+        let event = EventDelivery::attach(&flow.from, &mut request);
+        let handling = pin!(handle(request));
+        let handling = match event {
+            None => Either::Left(handling),
+            Some(event) => Either::Right(Box::pin(event.supervise(handling))),
+        };
+        let outcome = unless_revoked(policies, &flow, pin!(handling)).await;
         let mut outcome = outcome.unwrap_or_else(|error| Err(Undelivered::Failed(error)));
         inbound.finish(&mut outcome);
         if let Ok(response) = &mut outcome
@@ -193,6 +201,7 @@ impl Delivery {
             let name = pod.tcp_port_name(to.port());
             BackendProtocol::declare(name.and_then(BackendProtocol::from_port_name), &mut request);
         }
+        request.headers_mut().remove(&EVENT_OPTIONS);
         let response = stream_client::send(&self.relay, stream, request).await;
         let response = response.map_err(Undelivered::Failed)?;
         Ok(response.map(|body| holding(body, in_flight)))

@@ -2,6 +2,7 @@
 
 use crate::body::Body;
 use crate::error::SendError;
+use crate::event;
 use crate::extensions::{Admitted, sender, tenant};
 use crate::netpolicy::{Flow, NetPolicies, Peer, Protocol, guarded, unless_revoked};
 use crate::outside::{EgressClient, Limits};
@@ -27,9 +28,10 @@ impl Egress {
     pub(crate) fn to_endpoint(
         &self,
         to: SocketAddr,
-        request: Request<Body>,
+        mut request: Request<Body>,
         limits: Limits,
     ) -> BoxFuture<'_, Result<Response<Body>, SendError>> {
+        request.headers_mut().remove(&event::EVENT_OPTIONS);
         Box::pin(async move {
             let flow = Flow {
                 from: sender(&request),
@@ -50,9 +52,10 @@ impl Egress {
     #[inline(never)]
     pub(crate) fn to_host(
         &self,
-        request: Request<Body>,
+        mut request: Request<Body>,
         limits: Limits,
     ) -> BoxFuture<'_, Result<Response<Body>, SendError>> {
+        request.headers_mut().remove(&event::EVENT_OPTIONS);
         Box::pin(async move {
             let from = sender(&request);
             let host = request.uri().host().unwrap_or_default();
@@ -130,6 +133,7 @@ impl Egress {
         sending: impl Future<Output = Result<Response<Body>, SendError>>,
     ) -> Result<Response<Body>, SendError> {
         let mut response = unless_revoked(&self.policies, &flow, pin!(sending)).await??;
+        response.headers_mut().remove(&event::RESULT);
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             response.extensions_mut().insert(Admitted(flow));
             return Ok(response);

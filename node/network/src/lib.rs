@@ -19,6 +19,7 @@
 //! | [`traffic`] | Counts and traces requests per workload |
 //! | `server`, `stream_client`, `outside` | HTTP servers and clients; `message` has the rules for forwarding, and `identify` confirms which Service an address leads to |
 //! | `table` | [`ServiceTable`]: Services and endpoints, with one writer and lock-free readers. [`names`] resolves host names in it |
+//! | `event` | The timeout and the result of an event delivery |
 //! | `handler`, `standby`, `socket_table`, `topology` | Tables of HTTP handlers, warm standbys, sockets and nodes |
 //! | `listeners`, `migration` | The sockets and pods that pass from one process of the node to the next |
 //! | `host` | Shares of the host's file descriptors and resolver |
@@ -37,6 +38,7 @@ mod delivery;
 mod dns;
 mod egress;
 mod error;
+mod event;
 mod extensions;
 mod framing;
 mod gateway;
@@ -67,6 +69,15 @@ mod topology;
 pub mod traffic;
 pub mod tunnel;
 mod workload;
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::event::{
+        DELIVERY_WAIT_MAX, EVENT_OPTIONS, EVENT_WAIT_MAX, EventDelivery, EventOutcome, EventRole,
+    };
+    pub use crate::gateway::ExactPaths;
+    pub use crate::table::{CallClass, FIRST_CALLS, FirstCalls};
+}
 
 #[doc(hidden)]
 pub use activator::CPU_BOUND;

@@ -12,6 +12,7 @@ pub use trust::{PodRoots, TlsSetupError};
 use crate::body::Body;
 use crate::error::SendError;
 use crate::error::chain;
+use crate::event::EventRole;
 use crate::extensions::tenant;
 use crate::host::Host;
 use crate::message::{RESPONSE_HEAD_BYTES_MAX, nominate_te};
@@ -46,9 +47,10 @@ use tokio::sync::OnceCell;
 use tower::Service;
 use trust::NodeRoots;
 
-/// Idle connections kept per destination, and for how long: enough that a busy guest does not
-/// reconnect, few enough that thousands of destinations do not exhaust file descriptors.
-const IDLE_PER_HOST_MAX: usize = 32;
+/// Idle connections per destination. The upper bound covers a Trigger's deliveries in flight.
+const IDLE_PER_HOST: (usize, usize) = (32, 1024);
+/// Between those bounds, they may use this part of the file descriptors, as a divisor. They count towards their tenant's share.
+const IDLE_DIVISOR: usize = 16;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The configuration of the egress client.
@@ -176,6 +178,7 @@ impl EgressClient {
                 why: why.into(),
             });
         }
+        let limits = limits.for_request(&request);
         let clients = self.clients(&mut request).await?;
         let account = self.account(&request);
         let response = match self.proxies.prepare(&mut request) {
@@ -198,6 +201,7 @@ impl EgressClient {
         limits: Limits,
     ) -> Result<Response<Body>, SendError> {
         let to = addr.to_string();
+        let limits = limits.for_request(&request);
         let clients = self.clients(&mut request).await?;
         let account = self.account(&request);
         let response = clients.trusted.request(addr, request)?;
@@ -219,6 +223,16 @@ impl EgressClient {
 pub(crate) struct Limits {
     pub(crate) connect: Duration,
     pub(crate) first_byte: Duration,
+}
+
+impl Limits {
+    /// The timeout of an event's delivery includes connecting.
+    fn for_request(mut self, request: &Request<Body>) -> Self {
+        if request.extensions().get::<EventRole>().is_some() {
+            self.connect = Duration::ZERO;
+        }
+        self
+    }
 }
 
 async fn exchange(
@@ -349,7 +363,9 @@ fn pool(h2c: bool) -> Builder {
         .http2_only(h2c)
         .http2_max_header_list_size(RESPONSE_HEAD_BYTES_MAX)
         .pool_idle_timeout(IDLE_TIMEOUT)
-        .pool_max_idle_per_host(IDLE_PER_HOST_MAX)
+        .pool_max_idle_per_host(
+            (descriptors::limit() / IDLE_DIVISOR).clamp(IDLE_PER_HOST.0, IDLE_PER_HOST.1),
+        )
         .pool_timer(TokioTimer::new())
         .timer(TokioTimer::new());
     builder

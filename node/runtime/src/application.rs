@@ -4,6 +4,7 @@ use crate::capabilities::Confinement;
 use crate::config::Resources;
 use crate::error::{ExecError, StartError};
 use crate::listener::Listener;
+use crate::triggers::connection::{Connections, TriggerStatus};
 use crate::triggers::cron::Schedules;
 use crate::triggers::messaging::Subscriber;
 use euston_interfaces::policy::Capabilities;
@@ -17,7 +18,6 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio_util::task::AbortOnDropHandle;
 
 /// A running application. Clones are the same one. It is killed when the last clone and its [`Listener`] are dropped.
 #[derive(Clone)]
@@ -35,7 +35,7 @@ pub(crate) struct Parts {
     pub(crate) has_sqlite: bool,
     pub(crate) schedules: Option<Box<Schedules>>,
     pub(crate) subscriber: Option<Box<Subscriber>>,
-    pub(crate) triggers: Vec<AbortOnDropHandle<()>>,
+    pub(crate) triggers: Option<Box<Connections>>,
 }
 
 /// The ports of a pod that lead to a listener.
@@ -126,8 +126,29 @@ impl Application {
         }
     }
 
+    /// The state of its MQTT and Redis triggers; `None` if it has none or has exited.
+    #[doc(hidden)]
+    pub fn trigger_status(&self) -> Option<TriggerStatus> {
+        let triggers = self.0.triggers.as_ref()?;
+        self.exit().is_none().then(|| triggers.status())
+    }
+
+    /// Waits until that differs from `seen`.
+    #[doc(hidden)]
+    pub async fn triggers_changed(&self, seen: &TriggerStatus) {
+        if let Some(triggers) = &self.0.triggers {
+            tokio::select! {
+                () = triggers.changed(seen) => {}
+                _ = self.wait() => {}
+            }
+        }
+    }
+
     /// Takes no new messages.
     pub fn unsubscribe(&self) {
+        if let Some(triggers) = &self.0.triggers {
+            triggers.close();
+        }
         if let Some(subscriber) = &self.0.subscriber {
             subscriber.close();
         }
@@ -147,6 +168,10 @@ impl Application {
         if let Some(subscriber) = &self.0.subscriber {
             let left = at_most.saturating_sub(began.elapsed());
             let _ = Box::pin(tokio::time::timeout(left, subscriber.drained())).await;
+        }
+        if let Some(triggers) = &self.0.triggers {
+            let left = at_most.saturating_sub(began.elapsed());
+            let _ = Box::pin(tokio::time::timeout(left, triggers.drained())).await;
         }
     }
 
@@ -225,7 +250,7 @@ impl Application {
             && !parts.has_sqlite
             && parts.schedules.is_none()
             && parts.subscriber.is_none()
-            && parts.triggers.is_empty()
+            && parts.triggers.is_none()
     }
 
     /// Whether it may use a SQLite database that a node runs.
@@ -239,7 +264,7 @@ impl Application {
         parts.listener.is_some()
             || parts.schedules.is_some()
             || parts.subscriber.is_some()
-            || !parts.triggers.is_empty()
+            || parts.triggers.is_some()
     }
 
     /// Its HTTP server; `None` for a command.

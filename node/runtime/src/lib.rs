@@ -14,6 +14,7 @@
 //! | `plan` | The components and triggers that are about to start |
 //! | `triggers`, `config` | The running side of each trigger type; the arguments of a start |
 //! | `backends`, `host`, `image` | Which backends the allowed capabilities yield; their implementations; an application's code |
+//! | `deliveries`, `first_calls` | The mark and the paths of event deliveries; outcomes for the rollout check |
 //! | `capabilities`, `annotations`, `fencing`, `response`, [`disk`], `error` | Namespace policies; limits from annotations; suspended pods; responses to failed requests; file I/O |
 
 mod annotations;
@@ -21,9 +22,11 @@ mod application;
 mod backends;
 mod capabilities;
 mod config;
+mod deliveries;
 pub mod disk;
 mod error;
 mod fencing;
+mod first_calls;
 mod host;
 mod image;
 mod listener;
@@ -45,3 +48,5 @@ pub use host::data_log::DataLogClient;
 pub use image::{ApplicationImage, ComponentImage, StandbyNeeds, compose_spin_component};
 pub use listener::Listener;
 pub use start::ContainerRuntime;
+#[doc(hidden)]
+pub use triggers::connection::TriggerStatus;

@@ -1,13 +1,16 @@
 //! Passes HTTP requests from the pod network to an application.
 
 use crate::capabilities::Terminate;
+use crate::deliveries::{self, EventPaths};
 use crate::fencing;
+use crate::first_calls::Recorder;
 use crate::host::trace;
 use crate::response::{await_content, error_response, is_open_trailers_only};
 use crate::triggers::http::Dispatcher;
 use async_trait::async_trait;
+use euston_network::internal::EventDelivery;
 use euston_network::{Body, CPU_BOUND, HttpHandler, SendError, Undelivered, plain, restore_scheme};
-use euston_sandbox::{Container, HandleError, Permission};
+use euston_sandbox::{Container, HandleError, HandlerStart, Permission};
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Body as _;
@@ -40,6 +43,8 @@ pub struct Listener {
     on_no_memory: Option<Box<dyn Fn() + Send + Sync>>,
     permission: Option<Arc<dyn Permission>>,
     timeouts: ResponseTimeouts,
+    event_paths: Option<Arc<EventPaths>>,
+    recorder: Arc<Recorder>,
     is_standby: bool,
     draining: AtomicBool,
     in_flight: AtomicUsize,
@@ -52,6 +57,8 @@ impl Listener {
         dispatcher: Option<Arc<Dispatcher>>,
         permission: Option<Arc<dyn Permission>>,
         timeouts: ResponseTimeouts,
+        event_paths: Option<Arc<EventPaths>>,
+        recorder: Arc<Recorder>,
     ) -> Self {
         Self {
             container,
@@ -59,6 +66,8 @@ impl Listener {
             on_no_memory: None,
             permission,
             timeouts,
+            event_paths,
+            recorder,
             is_standby: false,
             draining: AtomicBool::new(false),
             in_flight: AtomicUsize::new(0),
@@ -81,9 +90,17 @@ impl Listener {
         self.dispatcher.is_none()
     }
 
-    /// A listener with the same timeouts for a copy of the container.
+    /// A listener with the same settings for a copy of the container.
     pub(crate) fn for_copy(&self, container: Container) -> Self {
-        Self::new(container, None, None, self.timeouts).for_standby()
+        Self::new(
+            container,
+            None,
+            None,
+            self.timeouts,
+            self.event_paths.clone(),
+            self.recorder.clone(),
+        )
+        .for_standby()
     }
 
     async fn forward(&self, mut request: Request<Body>) -> Result<Response<Body>, HandleError> {
@@ -228,11 +245,43 @@ impl HttpHandler for Listener {
                 why: SUSPENDED,
             });
         }
-        let asks_if_cpu_bound = request.headers_mut().remove(&CPU_BOUND).is_some();
+        let delivery = request.extensions_mut().remove::<EventDelivery>();
+        if let Some(paths) = &self.event_paths {
+            if !paths.allows(&request, delivery.as_ref()) {
+                return Ok(plain(
+                    StatusCode::FORBIDDEN,
+                    "this path takes only event deliveries",
+                ));
+            }
+            if delivery
+                .as_ref()
+                .is_some_and(|one| !paths.route(&mut request, one))
+            {
+                return Err(Undelivered::Refused {
+                    request: Box::new(request),
+                    why: "the pod's release does not have this subscription",
+                });
+            }
+        }
+        let mut asks_if_cpu_bound = false;
+        if deliveries::has_reserved(request.headers()) {
+            asks_if_cpu_bound = request.headers_mut().remove(&CPU_BOUND).is_some();
+            deliveries::unmark(request.headers_mut());
+        }
+        let call = self.recorder.begin(&request, delivery.as_ref());
+        if let Some(delivery) = delivery {
+            deliveries::mark(request.headers_mut(), &delivery);
+            request
+                .extensions_mut()
+                .insert(HandlerStart(delivery.start));
+        }
         let response = match &self.permission {
             Some(permission) => Box::pin(self.forward_unless_suspended(permission, request)).await,
             None => self.forward(request).await,
         };
+        if let Some(mut call) = call {
+            call.end(&response);
+        }
         let mut response = match response {
             Ok(response) => response,
             Err(HandleError::Stopped) => {

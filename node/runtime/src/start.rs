@@ -5,7 +5,9 @@ use crate::application::{Application, OpenPorts, Parts};
 use crate::backends::Backends;
 use crate::capabilities::Confinement;
 use crate::config::{ContainerConfig, Process, Resources, Role};
+use crate::deliveries::EventPaths;
 use crate::error::StartError;
+use crate::first_calls::Recorder;
 use crate::host::bucket_client::Calls;
 use crate::host::localhost::LocalhostHint;
 use crate::host::messaging;
@@ -14,6 +16,7 @@ use crate::host::resources::{self, PodResources};
 use crate::host::trust::Trust;
 use crate::listener::{Listener, ResponseTimeouts};
 use crate::plan::ComponentPlan;
+use crate::triggers::connection::Connections;
 use crate::triggers::cron::Schedules;
 use crate::triggers::{self, Components};
 use crate::{spin, standalone};
@@ -29,7 +32,6 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
-use tokio_util::task::AbortOnDropHandle;
 
 /// Requests that one HTTP container may have in flight. CPU time, memory or sandboxes usually run out first.
 const REQUESTS_MAX: usize = 16_384;
@@ -119,7 +121,10 @@ impl ContainerRuntime {
             Some(app) => spin::plan(app, image, &process, &confinement, &resources).await?,
             None => standalone::plan(image, process, config.opens_files, &resources)?,
         };
-        let subscription = triggers::messaging::plan(image, config.name, &resources)?;
+        let recorder = Recorder::new(&self.net, &config.pod.metadata);
+        let event_paths =
+            EventPaths::of(&config.pod.metadata).map_err(|why| StartError::Config(why.into()))?;
+        let subscription = triggers::messaging::plan(image, config.name, &resources, &recorder)?;
         if plan.components.is_empty() {
             plan.components.push(without_code());
         }
@@ -146,12 +151,15 @@ impl ContainerRuntime {
             .await?;
 
         let components: Components = ids.into_iter().zip(container.components()).collect();
-        let tasks = plan.tasks.into_iter();
-        let tasks =
-            tasks.map(|task| AbortOnDropHandle::new(tokio::spawn(task(components.clone()))));
-        let tasks = tasks.collect();
+        let tasks = Connections::start(plan.tasks, &components, &resources.output, &recorder);
         let timeout = config.limits.requests.timeout;
-        let schedules = Schedules::new(plan.cron, &components, timeout, &resources.output);
+        let schedules = Schedules::new(
+            plan.cron,
+            &components,
+            timeout,
+            &resources.output,
+            &recorder,
+        );
         let handler = components.values().next().cloned();
         if let Some(dispatcher) = &plan.dispatcher {
             dispatcher.attach(components);
@@ -169,6 +177,8 @@ impl ContainerRuntime {
                 plan.dispatcher,
                 config.permission,
                 timeouts,
+                event_paths,
+                recorder,
             );
             let (new, open) = self.expose(new, config.role, ip, plan.port, &confinement)?;
             (listener, ports) = (Some(new), open);

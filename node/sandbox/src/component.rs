@@ -6,6 +6,7 @@ use crate::http::body::Body;
 use crate::http::gate::Origin;
 use crate::http::serve;
 use crate::image::handlers::Message;
+use crate::limits::{MemoryAccounts, Reservation};
 use crate::message;
 use std::sync::Arc;
 
@@ -54,6 +55,18 @@ impl Component {
     /// As [`Container::handle`]; [`HandleError::BadResponse`] if the handler returns an error. The caller logs it.
     pub async fn deliver(&self, message: Message) -> Result<(), HandleError> {
         message::handle(&self.0, message).await
+    }
+
+    /// Charges host memory to its container, if half of the limit stays free for sandboxes.
+    #[doc(hidden)]
+    pub fn reserve_spare(&self, bytes: u64) -> Option<Reservation> {
+        let accounts = MemoryAccounts {
+            container: Arc::clone(&self.0.memory),
+            node: Arc::clone(&self.0.host.node_memory),
+        };
+        let container = &accounts.container;
+        let is_spare = container.used().saturating_add(bytes) <= container.limit() / 2;
+        is_spare.then(|| accounts.reserve(bytes).ok())?
     }
 
     /// Delivers a [`Message::Redis`].

@@ -50,6 +50,8 @@ pub use self::http::body::{Body, BoxError, empty, full};
 pub use self::http::buffered::Gateway;
 #[doc(hidden)]
 pub use self::http::gate::Probe;
+#[doc(hidden)]
+pub use self::http::serve::HandlerStart;
 pub use compat::*;
 pub use component::Component;
 pub use container::{Container, Usage};
@@ -70,6 +72,8 @@ pub use image::handlers::Message;
 pub use image::inspect::{ImageInfo, ImageKind, inspect};
 pub use image::shared::{CodeKey, CodeRequest, CodeSource, CodeStore, StoredCode};
 pub use image::{Entries, Image};
+#[doc(hidden)]
+pub use limits::Reservation;
 pub use plan::PoolPlan;
 pub use runtime::{Runtime, RuntimeConfig};
 pub use spec::{

@@ -181,7 +181,7 @@ impl MemoryAccounts {
 
 /// Host memory that is charged to a container until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Reservation {
+pub struct Reservation {
     accounts: MemoryAccounts,
     bytes: u64,
 }

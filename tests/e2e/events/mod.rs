@@ -2,5 +2,7 @@
 
 mod knative;
 pub mod messaging;
+mod pace;
+mod releases;
 mod sdks;
 mod teams;

@@ -142,3 +142,45 @@ async fn messages_middleware_and_commands_reach_their_components() {
     logged(&client, "ginger", 1).await;
     logged(&client, "OVEN=hot", 1).await;
 }
+
+#[tokio::test]
+async fn an_mqtt_trigger_reads_ahead_and_reports_its_connection() {
+    let Some(broker) = Server::mqtt() else { return };
+    let cluster = Cluster::start(&[]);
+    let client = cluster.client().await;
+    expose(&client, "broker", 1883, &broker).await;
+    let run = |args: &[&str]| crate::harness::events::euston(&cluster.kubeconfig(), args);
+    let release = |address: &str| {
+        let rest = format!(
+            "application.trigger.mqtt.address = '{address}'
+            trigger.mqtt = [{{ component = 'job', topic = 'orders', qos = '1' }}]
+            component.job.source = PROBE"
+        );
+        run(&["deploy", &manifest(&cluster, "packer", &rest)])
+    };
+    // The CPU limit makes the handler slower than the publisher.
+    std::fs::write(
+        cluster.dir.join("euston.toml"),
+        "[limits]\ncpu = '200m'\nrequest-timeout = '1h'",
+    )
+    .unwrap();
+    let (succeeded, text) = release(&broker.url("broker", 1883));
+    assert!(succeeded, "{text}");
+    let (succeeded, text) = release("mqtt://app:wrong@broker");
+    assert!(!succeeded && text.contains("NotAuthorized"), "{text}");
+
+    // Each part fits Mosquitto's queue, so that a busy machine loses nothing.
+    for _ in 0..20 {
+        broker.mosquitto("pub", "-t orders -q 1 -m rye --repeat 250");
+    }
+    logged(&client, "got rye", 5000).await;
+
+    drop(broker);
+    until("the status shows the disconnection", || async {
+        let (_, text) = run(&["app", "status", "packer", "-o", "json"]);
+        text.contains("TriggerDisconnected")
+            .then_some(())
+            .ok_or(text)
+    })
+    .await;
+}

@@ -52,7 +52,13 @@ impl Guest for Relay {
 }
 
 fn event_headers(mut headers: Vec<(String, Vec<u8>)>) -> Vec<(String, Vec<u8>)> {
-    let others = ["content-type", "prefer", "retry-after", "traceparent"];
+    let others = [
+        "content-type",
+        "euston-delivery",
+        "prefer",
+        "retry-after",
+        "traceparent",
+    ];
     headers.retain(|(name, _)| name.starts_with("ce-") || others.contains(&name.as_str()));
     headers
 }

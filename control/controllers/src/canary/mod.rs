@@ -1,9 +1,10 @@
 //! The evidence and the verdict of a rollout check; see [`euston_api::canary`].
 //!
-//! [`Reports`] collects what the nodes count, `activity` tells whether a Service has traffic, and [`decide`] judges. The
+//! [`Reports`] collects what the nodes count, `activity` tells whether a Service has traffic, and `verdict` judges. The
 //! Deployment controller applies the verdict.
 
 mod activity;
+mod first_calls;
 mod reports;
 mod verdict;
 
@@ -13,7 +14,7 @@ use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::Service;
 
 pub(crate) use reports::Reports;
-pub(crate) use verdict::{Evidence, Verdict, decide};
+pub(crate) use verdict::{Class, Evidence, Verdict, decide_alone, decide_both};
 
 use crate::informers::services_for;
 

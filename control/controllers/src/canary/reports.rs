@@ -7,12 +7,14 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use euston_api::canary::ServiceReport;
+use euston_api::release::DELIVERIES_SUFFIX;
 use euston_client::ObjectKey;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::activity::{Activity, WINDOW};
+use super::first_calls::FirstCalls;
 use super::verdict::Evidence;
 
 type ByService = HashMap<ObjectKey, ServiceReport>;
@@ -28,6 +30,7 @@ struct Latest {
 
 #[derive(Default)]
 pub(crate) struct Reports {
+    pub(crate) first_calls: FirstCalls,
     latest: Mutex<Latest>,
     wanted: Notify,
     wanted_since: OnceLock<Instant>,
@@ -66,6 +69,7 @@ impl Reports {
 
     pub(crate) fn remove_node(&self, node: &str) {
         self.latest.lock().nodes.remove(node);
+        self.first_calls.remove_node(node);
     }
 
     pub(crate) fn forget_activity(&self, services: &[ObjectKey]) {
@@ -75,14 +79,15 @@ impl Reports {
         }
     }
 
-    /// Sums the reports on the check `id` of a workload with these Services. `ready` names the nodes that should report.
+    /// Sums the reports on the check `id` of a workload with these Services, for requests and for deliveries.
+    /// `ready` names the nodes that should report.
     pub(crate) fn evidence(
         &self,
         id: &str,
         services: &[ObjectKey],
         ready: &HashSet<String>,
         now: Instant,
-    ) -> Evidence {
+    ) -> [Evidence; 2] {
         let latest = self.latest.lock();
         let since = self.wanted_since.get();
         let mut evidence = Evidence {
@@ -104,7 +109,28 @@ impl Reports {
             let activity = latest.activity.get(service);
             evidence.has_traffic |= activity.is_some_and(|one| one.has_traffic(is_active, now));
         }
-        evidence
+        let mut deliveries = Evidence {
+            has_traffic: evidence.has_traffic,
+            is_complete: evidence.is_complete,
+            listened: evidence.listened,
+            cause: evidence.cause.clone(),
+            ..Evidence::default()
+        };
+        for service in services {
+            let key = ObjectKey::new(
+                &service.namespace,
+                &format!("{}{DELIVERIES_SUFFIX}", service.name),
+            );
+            let checks = latest
+                .nodes
+                .values()
+                .flatten()
+                .filter_map(|reports| reports.get(&key)?.check.as_ref());
+            checks
+                .filter(|check| check.id == id)
+                .for_each(|check| deliveries.add(check));
+        }
+        [evidence, deliveries]
     }
 }
 
@@ -123,7 +149,7 @@ mod tests {
         };
         let ready = ["n1", "n2", "old"].map(String::from).into();
         let seen = || {
-            let all = reports.evidence("b/2", &[ObjectKey::new("shop", "web")], &ready, now);
+            let [all, _] = reports.evidence("b/2", &[ObjectKey::new("shop", "web")], &ready, now);
             (all.is_complete, all.new.failures, all.has_traffic)
         };
         reports.record("old", None, now);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use euston_api::canary::{CheckReport, Counts};
+use serde::{Deserialize, Serialize};
 
 /// Thresholds of the [G statistic](g_statistic). The test is repeated while the check runs, so the first is strict (p < 0.0001).
 const CERTAIN: f64 = 15.0;
@@ -10,15 +11,36 @@ const CERTAIN: f64 = 15.0;
 const LIKELY: f64 = 8.0;
 /// Enough to continue until [`DURATION_MAX`].
 const SUSPICIOUS: f64 = 2.0;
-/// Below this many requests per second, a second failure would take long and weigh much, so the first may decide.
-const LOW_RATE: f64 = 2.0;
-/// The time that shows the rate.
-const RATE_KNOWN_AFTER: Duration = Duration::from_secs(2);
+/// Without old pods to compare with, a good release may fail this share of its calls, or as many as its predecessor did.
+const BACKGROUND_RATE: f64 = 0.1;
+/// The threshold for that comparison, which three failures in three calls reach.
+const CERTAIN_ALONE: f64 = 13.0;
+/// It passes after this many calls.
+const ENOUGH_ALONE: u64 = 20;
 /// A check passes once it has run for one of these times, and the canary has had that many requests.
 const ENOUGH: [(Duration, u64); 2] = [(Duration::from_secs(5), 100), (Duration::from_secs(30), 3)];
 const DURATION_MAX: Duration = Duration::from_secs(90);
 /// How long a check waits for a node's first report, and for the first HTTP request.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// Calls that are judged apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Class {
+    Requests,
+    /// Events, messages and cron runs.
+    Jobs,
+}
+
+impl Class {
+    pub(crate) const ALL: [Self; 2] = [Self::Requests, Self::Jobs];
+
+    pub(crate) fn noun(self) -> &'static str {
+        match self {
+            Self::Requests => "requests",
+            Self::Jobs => "jobs",
+        }
+    }
+}
 
 /// The sum of the nodes' reports on one check.
 #[derive(Debug, Clone, Default)]
@@ -39,6 +61,12 @@ pub(crate) struct Evidence {
 }
 
 impl Evidence {
+    /// Whether a pass needs no confirmation by the release's first calls. They cannot confirm it while the old pods fail too.
+    pub(crate) fn is_conclusive(&self) -> bool {
+        (self.new.requests >= ENOUGH[1].1 && excess(self.new, self.old) < SUSPICIOUS)
+            || rate(self.old) > 2.0 * BACKGROUND_RATE
+    }
+
     pub(super) fn add(&mut self, report: &CheckReport) {
         self.routed = self.routed.saturating_add(report.routed);
         for (sum, counts) in [(&mut self.old, report.old), (&mut self.new, report.new)] {
@@ -51,15 +79,49 @@ impl Evidence {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
-    Wait,
     Pass,
+    Wait,
     Fail,
 }
 
+/// The worse verdict of the classes that have traffic, and the class that it is for.
+pub(crate) fn decide_both(
+    [requests, jobs]: &[Evidence; 2],
+    elapsed: Option<Duration>,
+    must_end: bool,
+) -> (Verdict, Class) {
+    let [of_requests, of_jobs] = [requests, jobs].map(|one| {
+        (
+            one.routed > 0,
+            decide(one, elapsed, must_end),
+            one.new.requests,
+        )
+    });
+    match of_jobs > of_requests {
+        true => (of_jobs.1, Class::Jobs),
+        false => (of_requests.1, Class::Requests),
+    }
+}
+
+/// Judges the first calls of a release. `before` are those of its predecessor, which may be long ago.
+pub(crate) fn decide_alone(class: Class, new: Counts, before: Counts) -> Verdict {
+    // Clients choose their requests, and repeat those that fail.
+    let failures_min = if class == Class::Requests { 5 } else { 3 };
+    let expected = Counts {
+        requests: 1_000_000,
+        failures: (rate(before).max(BACKGROUND_RATE) * 1e6) as u64,
+    };
+    match excess(new, expected) {
+        worse if worse >= CERTAIN_ALONE && new.failures >= failures_min => Verdict::Fail,
+        _ if new.requests >= ENOUGH_ALONE => Verdict::Pass,
+        _ => Verdict::Wait,
+    }
+}
+
 /// `elapsed` is the time since the canary became ready; `None` while it is not. With `must_end`, the verdict is not `Wait`.
-pub(crate) fn decide(evidence: &Evidence, elapsed: Option<Duration>, must_end: bool) -> Verdict {
+fn decide(evidence: &Evidence, elapsed: Option<Duration>, must_end: bool) -> Verdict {
     let Evidence { old, new, .. } = *evidence;
     let after = |limit: Duration| elapsed.is_some_and(|elapsed| elapsed >= limit);
     let may_pass = elapsed.is_some()
@@ -71,13 +133,9 @@ pub(crate) fn decide(evidence: &Evidence, elapsed: Option<Duration>, must_end: b
     let ends = must_end || (may_pass && is_over && !is_hanging);
 
     let worse = excess(new, old);
-    let seconds = elapsed.unwrap_or_default().as_secs_f64();
-    let is_slow = after(RATE_KNOWN_AFTER) && (evidence.routed as f64) < LOW_RATE * seconds;
-    let is_plain = new.failures > 0 && rate(new) >= 0.5 && old.requests >= 3 && rate(old) <= 0.1;
-    if (worse >= CERTAIN && new.failures >= 2)
-        || (ends && worse >= LIKELY)
-        || (is_plain && (ends || is_slow))
-    {
+    // One failure may be chance, so it decides only if no more evidence will come.
+    let is_plain = rate(new) > 0.5 && old.requests >= 3 && old.failures == 0;
+    if (worse >= CERTAIN && new.failures >= 2) || (ends && (worse >= LIKELY || is_plain)) {
         return Verdict::Fail;
     }
     let is_fix = new.failures == 0 && excess(old, new) >= CERTAIN;
@@ -148,8 +206,9 @@ mod tests {
             ((1, 1), (0, 5000), 3, Wait),
             ((2, 2), (0, 42), 0, Fail),
             ((6, 120), (0, 360), 1, Fail),
-            // At a low rate, it decides.
-            ((1, 1), (0, 3), 4, Fail),
+            // At a low rate, it decides only at the end.
+            ((1, 1), (0, 3), 4, Wait),
+            ((1, 1), (0, 9), 90, Fail),
             ((1, 1), (3, 3), 4, Wait),
             ((1, 1), (0, 1), 4, Wait),
             // A dependency is down for both.
@@ -193,44 +252,90 @@ mod tests {
         assert_eq!(at(&evidence((1, 1), (0, 900)), 300), Fail);
     }
 
-    /// The share of 400 seeded checks that fail. Every fourth request goes to the canary.
-    fn failing_share(per_second: u32, new_rate: f64, old_rate: f64) -> f64 {
-        let fails = |seed: &u64| {
-            let mut random = Xoshiro256PlusPlus::seed_from_u64(*seed);
-            let mut seen = evidence((0, 0), (0, 0));
-            let mut verdicts = (1..).map(|number: u32| {
-                let (counts, rate) = match number % 4 {
-                    0 => (&mut seen.new, new_rate),
-                    _ => (&mut seen.old, old_rate),
-                };
-                counts.requests += 1;
-                let roll = f64::from(random.next_u32()) / f64::from(u32::MAX);
-                counts.failures += u64::from(roll < rate);
-                seen.routed += 1;
-                let elapsed = Duration::from_secs(1) * number / per_second;
-                decide(&seen, Some(elapsed), false)
-            });
-            verdicts.find(|verdict| *verdict != Wait) == Some(Fail)
-        };
-        (0..400).filter(fails).count() as f64 / 400.0
+    fn call(counts: &mut Counts, rate: f64, random: &mut Xoshiro256PlusPlus) {
+        counts.requests += 1;
+        counts.failures += u64::from(f64::from(random.next_u32()) < rate * 2_f64.powi(32));
+    }
+
+    fn first_calls_fail(class: Class, rate: f64, random: &mut Xoshiro256PlusPlus) -> bool {
+        let mut counts = Counts::default();
+        loop {
+            call(&mut counts, rate, random);
+            match decide_alone(class, counts, Counts::default()) {
+                Wait => {}
+                verdict => return verdict == Fail,
+            }
+        }
+    }
+
+    /// Whether a release is rolled back. The canary gets the share that a node gives it.
+    fn fails(class: Class, per_second: u32, (new_rate, old_rate): (f64, f64), seed: u64) -> bool {
+        let (random, mut seen, mut last) = (
+            &mut Xoshiro256PlusPlus::seed_from_u64(seed),
+            evidence((0, 0), (0, 0)),
+            0,
+        );
+        let per_failure = if class == Class::Requests { 40 } else { 8 };
+        let mut verdict = if per_second == 0 { Pass } else { Wait };
+        while verdict == Wait {
+            seen.routed += 1;
+            if seen.routed >= 4 + last.max(seen.new.failures * per_failure) {
+                last = seen.routed;
+                call(&mut seen.new, new_rate, random);
+            } else {
+                call(&mut seen.old, old_rate, random);
+            }
+            verdict = decide(
+                &seen,
+                Some(Duration::from_secs(seen.routed) / per_second),
+                false,
+            );
+        }
+        verdict == Fail || (!seen.is_conclusive() && first_calls_fail(class, new_rate, random))
     }
 
     #[test]
     fn background_errors_rarely_cause_a_rollback_and_a_partial_failure_does() {
+        let mut wrong = Vec::new();
+        // At 0 per second, traffic begins after the rollout.
         for (per_second, new, old, expect) in [
             (100, 0.01, 0.01, 0.0..=0.01),
             (100, 0.3, 0.3, 0.0..=0.01),
-            (10, 0.05, 0.05, 0.0..=0.02),
-            (1, 0.01, 0.01, 0.0..=0.04),
+            (10, 0.05, 0.05, 0.0..=0.01),
+            (1, 0.01, 0.01, 0.0..=0.01),
+            (1, 0.1, 0.1, 0.0..=0.015),
+            (0, 0.1, 0.1, 0.0..=0.01),
+            (0, 1.0, 0.1, 1.0..=1.0),
+            (0, 0.5, 0.0, 0.85..=1.0),
             (1, 1.0, 0.0, 1.0..=1.0),
+            (1, 1.0, 0.1, 1.0..=1.0),
+            (1, 0.5, 0.0, 0.95..=1.0),
             (10, 0.2, 0.01, 0.97..=1.0),
             (100, 0.05, 0.0, 0.97..=1.0),
         ] {
-            let share = failing_share(per_second, new, old);
-            assert!(
-                expect.contains(&share),
-                "{per_second}/s, {new} against {old}: {share}"
-            );
+            for class in Class::ALL {
+                let count = (0..2000)
+                    .filter(|seed| fails(class, per_second, (new, old), *seed))
+                    .count();
+                let row =
+                    format!("{class:?}, {per_second}/s, {new} against {old}: {count} of 2000");
+                println!("{row}");
+                wrong.extend((!expect.contains(&(count as f64 / 2000.0))).then_some(row));
+            }
+        }
+        assert_eq!(wrong, [""; 0]);
+    }
+
+    #[test]
+    fn good_requests_do_not_hide_failing_jobs() {
+        let after = Some(Duration::from_secs(5));
+        for (new, old, expect) in [
+            ((0, 0), (0, 0), Pass),
+            ((1, 1), (0, 4), Wait),
+            ((3, 3), (0, 17), Fail),
+        ] {
+            let both = [evidence((0, 900), (0, 2700)), evidence(new, old)];
+            assert_eq!(decide_both(&both, after, false).0, expect);
         }
     }
 }

@@ -51,6 +51,8 @@ struct Line {
     services: Vec<LoadReport>,
     /// `None` from a node of version 0.1.
     rollouts: Option<Vec<ServiceReport>>,
+    #[serde(default)]
+    first_calls: Vec<euston_api::release::Outcomes>,
 }
 
 #[derive(Deserialize)]
@@ -231,6 +233,9 @@ impl Feed {
             }
             let line: Line = serde_json::from_str(&line).map_err(|error| error.to_string())?;
             self.rollouts.record(node, line.rollouts, Instant::now());
+            self.rollouts
+                .first_calls
+                .record(node, line.first_calls, Instant::now());
             let mut waiting = Vec::new();
             let mut nodes = self.nodes.lock();
             let loads = nodes.entry(node.to_owned()).or_default();

@@ -4,25 +4,31 @@
 
 use std::time::Duration;
 
-use euston_api::canary::{self, Reason, State};
+use euston_api::canary::{self, Counts, Reason, State};
 use euston_api::labels::{POD_TEMPLATE_HASH, ROLLED_BACK};
 use euston_api::owners;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 
+use super::probation;
 use super::revision::{annotation, revision};
 use super::rolling::{self, available, size};
 use super::status::Conditions;
-use crate::canary::{Evidence, Verdict, decide, state};
+use crate::canary::{Class, Evidence, Verdict, decide_both, state};
 
 /// How often a running check is evaluated.
 const POLL: Duration = Duration::from_millis(200);
 /// The same in its first second while reports are missing, which is all that a rollout without traffic waits for.
 const POLL_AT_START: Duration = Duration::from_millis(10);
 
-/// Returns the evidence for the check with this ID.
-pub(super) type Observe<'a> = &'a dyn Fn(&str) -> Evidence;
+/// What the nodes have reported.
+pub(super) trait Observe {
+    /// For each [`Class`], on the check with this ID.
+    fn evidence(&self, id: &str) -> [Evidence; 2];
+    /// The calls of a ReplicaSet within `age_max`, and the cause of a failure.
+    fn first_calls(&self, set: &str, class: Class, age_max: Duration) -> (Counts, Option<String>);
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
@@ -48,12 +54,12 @@ impl Mode {
     }
 }
 
-fn name(rs: &ReplicaSet) -> &str {
+pub(super) fn name(rs: &ReplicaSet) -> &str {
     rs.metadata.name.as_deref().unwrap_or_default()
 }
 
 /// Whether Services withhold requests from its pods.
-fn is_held_back(rs: &ReplicaSet) -> bool {
+pub(super) fn is_held_back(rs: &ReplicaSet) -> bool {
     state(rs).is_some_and(|state| !state.reason.is_accepted())
 }
 
@@ -89,10 +95,13 @@ pub(super) fn stable(old: &[ReplicaSet]) -> Option<&str> {
 
 /// Whether `euston app rollback` is leaving the running revision. A comparison with that one would only delay it.
 pub(super) fn is_manual_rollback(old: &[ReplicaSet]) -> bool {
-    old.iter().filter(|rs| size(rs) > 0).any(|rs| {
-        let mark = annotation(&rs.metadata, ROLLED_BACK);
-        mark.and_then(|mark| mark.parse().ok()) == Some(revision(&rs.metadata))
-    })
+    old.iter().filter(|rs| size(rs) > 0).any(is_abandoned)
+}
+
+/// Whether `euston app rollback` has left its revision.
+pub(super) fn is_abandoned(rs: &ReplicaSet) -> bool {
+    let mark = annotation(&rs.metadata, ROLLED_BACK);
+    mark.and_then(|mark| mark.parse().ok()) == Some(revision(&rs.metadata))
 }
 
 /// Removes the canaries of earlier templates. If no other pod serves, they stay as ordinary old pods.
@@ -128,11 +137,11 @@ pub(super) fn evaluate(
     state: &mut State,
     deployment: &Deployment,
     old: &[ReplicaSet],
-    new: &ReplicaSet,
-    observe: Observe<'_>,
-    now: Timestamp,
+    new: &mut ReplicaSet,
+    observe: &dyn Observe,
+    time: Timestamp,
 ) -> Option<Duration> {
-    let now = now.as_millisecond();
+    let now = time.as_millisecond();
     // The status of a ReplicaSet that is rolled out again may still count an earlier pod.
     let ready = new.status.as_ref().and_then(|status| status.ready_replicas);
     let is_ready = size(new) > 0 && ready.unwrap_or_default() > 0;
@@ -142,34 +151,44 @@ pub(super) fn evaluate(
         Duration::from_millis(u64::try_from(now.saturating_sub(since)).unwrap_or_default())
     });
     let must_end = rolling::desired(deployment) == 0 || stable(old).is_none();
-    let evidence = observe(&state.id(name(new)));
-    let Evidence { old, new, .. } = evidence;
+    let both = observe.evidence(&state.id(name(new)));
+    let (verdict, class) = decide_both(&both, elapsed, must_end);
+    if verdict == Verdict::Pass && !both[Class::Jobs as usize].is_conclusive() {
+        let open = Class::ALL
+            .into_iter()
+            .filter(|class| !both[*class as usize].is_conclusive());
+        probation::begin(new, open.collect(), time);
+    }
+    let (evidence, calls) = (&both[class as usize], class.noun());
+    let Evidence { old, new, .. } = *evidence;
     let counts = format!(
-        "{} of {} requests to the new pod failed, and {} of {} to the old pods",
+        "{} of {} {calls} to the new pod failed, and {} of {} to the old pods",
         new.failures, new.requests, old.failures, old.requests
     );
     let revision = state.revision;
-    (state.reason, state.message) = match decide(&evidence, elapsed, must_end) {
+    (state.reason, state.message) = match verdict {
         Verdict::Wait if !evidence.is_complete && elapsed? < Duration::from_secs(1) => {
             return Some(POLL_AT_START);
         }
         Verdict::Wait => return elapsed.map(|_| POLL),
-        Verdict::Pass if new.requests == 0 => (
-            Reason::NoTraffic,
-            format!("Revision {revision} was not checked: the new pod got no request."),
-        ),
+        Verdict::Pass if new.requests == 0 => (Reason::NoTraffic, probation::message(revision)),
         Verdict::Pass => (
             Reason::Passed,
             format!("Revision {revision} passed its check: {counts}."),
         ),
         Verdict::Fail => {
-            let cause = evidence.cause.as_deref().map(printable);
-            let cause = cause.map_or_else(String::new, |cause| format!(" First error: {cause}"));
+            let cause = describe_cause("First", evidence.cause.as_deref());
             let message = format!("Revision {revision} was rolled back: {counts}.{cause}");
             (Reason::RolledBack, message)
         }
     };
     None
+}
+
+pub(super) fn describe_cause(which: &str, cause: Option<&str>) -> String {
+    cause.map_or_else(String::new, |cause| {
+        format!(" {which} error: {}", printable(cause))
+    })
 }
 
 /// A trap has function names from the guest, and clients print the message on terminals.

@@ -2,6 +2,7 @@
 
 mod check;
 mod plan;
+mod probation;
 mod revision;
 mod rolling;
 mod status;
@@ -14,8 +15,9 @@ pub(crate) use revision::{by_creation, same_template};
 pub(crate) use revision::DESIRED_REPLICAS;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use euston_api::canary::{self, Reason};
+use euston_api::canary::{self, Counts, Reason};
 use euston_api::owners;
 use euston_api::selector::LabelSelector;
 use euston_client::{
@@ -28,6 +30,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::Shared;
+use crate::canary::{Class, Evidence};
 use crate::claim::{claims, concerned, controller_key, settle};
 use crate::error::{Attempt, Error, unless_gone};
 use crate::informers::{BY_CONTROLLER, orphans_of, ready_nodes};
@@ -81,6 +84,17 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             }
         }
     });
+    shared.rollouts.first_calls.on_change({
+        let (queue, replica_sets) = (queue.clone(), shared.informers.replica_sets.clone());
+        Box::new(move |key| {
+            if let Some(rs) = replica_sets.get_key(key)
+                && revision::annotation(&rs.metadata, probation::ANNOTATION).is_some()
+                && let Some(key) = controller_key::<Deployment>(&rs.metadata)
+            {
+                queue.add(key);
+            }
+        })
+    });
     let controller = Controller {
         recorder: EventRecorder::new(shared.client.clone(), "deployment-controller", None),
         fence: WriteFence::default(),
@@ -88,6 +102,31 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         shared: shared.clone(),
     };
     run_controller("deployment", queue, WORKERS, &shared, controller).await;
+}
+
+struct Observer<'a> {
+    shared: &'a Shared,
+    deployment: &'a Deployment,
+}
+
+impl check::Observe for Observer<'_> {
+    fn evidence(&self, id: &str) -> [Evidence; 2] {
+        let informers = &self.shared.informers;
+        let services = crate::canary::services(&informers.services, self.deployment);
+        let nodes = ready_nodes(&informers.nodes);
+        self.shared
+            .rollouts
+            .evidence(id, &services, &nodes, Instant::now())
+    }
+
+    fn first_calls(&self, set: &str, class: Class, age_max: Duration) -> (Counts, Option<String>) {
+        let namespace = self.deployment.metadata.namespace.as_deref();
+        let key = ObjectKey::new(namespace.unwrap_or_default(), set);
+        self.shared
+            .rollouts
+            .first_calls
+            .count(&key, class, age_max, Instant::now())
+    }
 }
 
 fn deployment_of(
@@ -154,10 +193,9 @@ impl Reconcile for Controller {
         if check::Mode::of(&deployment) == check::Mode::On {
             rollouts.want();
         }
-        let observe = |id: &str| {
-            let services = crate::canary::services(&informers.services, &deployment);
-            let nodes = ready_nodes(&informers.nodes);
-            rollouts.evidence(id, &services, &nodes, Instant::now())
+        let observe = Observer {
+            shared: &self.shared,
+            deployment: &deployment,
         };
         let now = self.shared.clock.now();
         let plan = plan::plan(&deployment, sets, pods_left, &observe, now);

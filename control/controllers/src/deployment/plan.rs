@@ -11,9 +11,11 @@ use k8s_openapi::api::apps::v1::{Deployment, DeploymentStatus, ReplicaSet};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 
 use super::check::{self, Mode, Observe};
+use super::probation;
 use super::revision::{self, annotation, by_creation};
 use super::rolling::{self, size};
 use super::status::{self, Conditions};
+use crate::canary::Class;
 
 /// The writes of one reconcile, in the order in which they are made; the status comes last.
 #[derive(Debug, Default)]
@@ -45,7 +47,7 @@ pub(super) fn plan(
     deployment: &Deployment,
     sets: Vec<ReplicaSet>,
     old_pods_left: impl Fn(&ReplicaSet) -> bool,
-    observe: Observe<'_>,
+    observe: &dyn Observe,
     now: Timestamp,
 ) -> Plan {
     let mut planner = Planner::new(deployment, sets, now);
@@ -187,12 +189,14 @@ impl<'a> Planner<'a> {
     }
 
     /// Begins or evaluates the rollout check. Returns its state if the rollout must not continue.
-    fn check(&mut self, observe: Observe<'_>, now: Timestamp) -> Option<State> {
+    fn check(&mut self, observe: &dyn Observe, now: Timestamp) -> Option<State> {
         let (deployment, mode) = (self.deployment, Mode::of(self.deployment));
         if mode == Mode::Off && self.sets().all(|rs| crate::canary::state(rs).is_none()) {
             self.conditions.remove(canary::CONDITION);
             return None;
         }
+        let number = |rs: &ReplicaSet| revision::revision(&rs.metadata);
+        let begins = self.new.as_ref().map(number) < self.old.iter().map(number).max();
         self.revise(false);
         check::retire(&mut self.old, self.new.as_ref());
         let mut state = self.new.as_ref().and_then(check::current);
@@ -206,13 +210,33 @@ impl<'a> Planner<'a> {
         {
             self.revise(true);
             state = self.new.as_ref().map(|rs| check::begin(rs, stable));
+        } else if mode == Mode::On
+            && begins
+            && self.new.as_ref().is_none_or(|rs| size(rs) == 0)
+            && let Some(stable) = probation::stable(&self.old).map(str::to_owned)
+        {
+            self.revise(true);
+            state = self.new.as_mut().map(|rs| {
+                probation::begin(rs, Class::ALL.into(), now);
+                State {
+                    reason: Reason::NoTraffic,
+                    message: probation::message(number(rs)),
+                    ..check::begin(rs, stable)
+                }
+            });
         }
         if let Some(new) = &mut self.new {
             if let Some(state) = state.as_mut().filter(|one| one.reason == Reason::Checking) {
                 self.plan.look_again =
                     check::evaluate(state, deployment, &self.old, new, observe, now);
             }
+            if let Some(state) = state.as_mut().filter(|one| one.reason.is_accepted()) {
+                probation::evaluate(state, &self.old, new, observe, now);
+            }
             check::store(new, state.as_ref());
+            if self.plan.create.is_some() {
+                self.plan.create = Some(new.clone());
+            }
         }
         check::set_condition(&mut self.conditions, mode, &self.old, self.new.as_ref());
         state.filter(|state| !state.reason.is_accepted())
@@ -227,14 +251,22 @@ impl<'a> Planner<'a> {
                 resize(rs, target, deployment);
             }
         }
+        // A release that fails after its rollout keeps its pods until the previous one serves again.
+        let is_replaced = rolling::desired(deployment) == 0 || check::stable(&self.old).is_some();
         if let Some(new) = &mut self.new {
-            resize(new, i32::from(state.reason == Reason::Checking), deployment);
+            let target = match state.reason {
+                Reason::Checking => 1,
+                _ if is_replaced => 0,
+                _ => size(new),
+            };
+            resize(new, target, deployment);
             if self.plan.create.is_some() {
                 self.plan.create = Some(new.clone());
             }
         }
         if state.reason == Reason::RolledBack {
-            self.plan.roll_back = check::template_to_restore(deployment, &self.old, state);
+            self.plan.roll_back =
+                check::template_to_restore(deployment, &self.old, state).filter(|_| is_replaced);
             // This is the only reason for which `kubectl rollout status` reports a failure.
             let (type_, reason) = (status::PROGRESSING, status::TIMED_OUT);
             self.conditions.set(type_, "False", reason, &state.message);

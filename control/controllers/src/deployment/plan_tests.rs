@@ -28,6 +28,8 @@ struct World {
     waits: bool,
     /// What the nodes report for a rollout check.
     evidence: Evidence,
+    /// The first jobs of pods whose image contains this string fail.
+    failing: &'static str,
 }
 
 impl World {
@@ -49,6 +51,7 @@ impl World {
             serial: 0,
             events: Vec::new(),
             broken: "none",
+            failing: "none",
             waits: false,
             evidence: Evidence::default(),
         }
@@ -112,7 +115,7 @@ impl World {
             &self.d,
             self.sets.clone(),
             |rs| rs.status.as_ref().is_some_and(|s| s.replicas > 0),
-            &|_| self.evidence.clone(),
+            &*self,
             self.now(),
         );
         self.waits = plan.look_again.is_some();

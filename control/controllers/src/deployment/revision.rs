@@ -94,6 +94,8 @@ pub(super) fn annotate(rs: &mut ReplicaSet, deployment: &Deployment, new_revisio
             // `kubectl rollout undo` would copy a revoked grant back.
             euston_api::standby::GRANT,
             euston_api::canary::STATE,
+            super::probation::ANNOTATION,
+            euston_api::release::EVENTS,
         ];
         if !ours.contains(&name.as_str()) {
             annotations.insert(name.clone(), value.clone());

@@ -26,6 +26,8 @@ pub mod names;
 pub mod owners;
 pub mod placement;
 pub mod quantity;
+#[doc(hidden)]
+pub mod release;
 pub mod scaling;
 pub mod selector;
 pub mod split;

@@ -7,13 +7,13 @@ use euston_api::scaling::SANDBOX_REQUESTS_MAX;
 use euston_spin::BucketScope;
 
 use crate::events::Events;
-use crate::reader::{self, Invalid, Reader};
+use crate::reader::{Invalid, Reader};
 use crate::values::{self, SecretReference, Sql, Variable};
 
 const PORT_MAX: i64 = u16::MAX as i64;
 const COUNT_MAX: i64 = i32::MAX as i64;
 
-/// The content of `euston.toml`. Paths are relative to its directory.
+/// The basic keys of `euston.toml`; [`Settings`](crate::Settings) has all. Paths are relative to its directory.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[allow(missing_docs)] // docs/reference/euston-toml.md describes each key
 pub struct File {
@@ -57,14 +57,9 @@ pub struct File {
 }
 
 impl File {
-    /// Parses a document.
-    ///
-    /// # Errors
-    /// If it is not TOML, a key is unknown, a value is invalid, or keys contradict each other.
-    pub fn parse(text: &str) -> Result<Self, Invalid> {
-        let root = reader::parse(text)?;
-        let mut keys = Reader::new(text, &root);
-        let file = Self {
+    /// All keys but those of `[events]`.
+    pub(crate) fn read(keys: &mut Reader) -> Result<Self, Invalid> {
+        Ok(Self {
             name: keys.string("name", values::name)?,
             namespace: keys.string("namespace", values::namespace)?,
             context: keys.string("context", values::nonempty)?,
@@ -100,14 +95,11 @@ impl File {
             databases: keys.entries("stores.databases", values::database)?,
             local_data: keys.boolean("stores.local-data")?,
             runtime_config_file: keys.string("stores.runtime-config-file", values::path)?,
-            events: Events::read(&mut keys)?,
-        };
-        keys.reject_unknown()?;
-        file.check_combinations(&mut keys)?;
-        Ok(file)
+            events: None,
+        })
     }
 
-    fn check_combinations(&self, keys: &mut Reader) -> Result<(), Invalid> {
+    pub(crate) fn check_combinations(&self, keys: &mut Reader) -> Result<(), Invalid> {
         for key in ["scaling.min", "scaling.max", "scaling.requests-per-pod"] {
             keys.require(key, self.scale_to_zero.is_some(), "requires `to-zero`")?;
         }
@@ -151,7 +143,7 @@ pub(crate) mod tests {
 
     #[test]
     fn the_example_of_the_manual_sets_every_key() {
-        let file = File::parse(example()).unwrap();
+        let file = crate::Settings::parse(example()).unwrap();
         let fields = format!("{file:#?}");
         let is_unset = |line: &&str| line.ends_with(": None,") || line.ends_with(": [],");
         assert_eq!(fields.lines().find(is_unset), None);
@@ -220,6 +212,38 @@ pub(crate) mod tests {
                 "[[events.subscriptions]]\nname = 'a'\n[[events.subscriptions]]\nname = 'a'",
                 4,
                 "name: is used twice",
+            ),
+            (
+                "[[events.subscriptions]]\nconcurrency = 0",
+                2,
+                "from 1 to 1000",
+            ),
+            (
+                "[[events.subscriptions]]\nrate-limit = '2'",
+                2,
+                "such as 2/s",
+            ),
+            (
+                "[[events.subscriptions]]\nformat = 'xml'",
+                2,
+                "binary or json",
+            ),
+            (
+                "[[events.subscriptions]]\noverlap = 'skip'",
+                2,
+                "unknown key",
+            ),
+            (
+                "[[events.schedules]]\noverlap = 'no'",
+                2,
+                "allow, skip or wait",
+            ),
+            ("[[events.schedules]]\ntimeout = '25h'", 2, "to 24h"),
+            ("[messaging]\nsubscriptions = ['a,b']", 2, "without commas"),
+            (
+                "[messaging]\nconsumer-group = 'a'",
+                2,
+                "requires `subscriptions`",
             ),
             ("[volumes]\nclaim = '/data'", 2, "\"/PATH\" = \"CLAIM\""),
             (

@@ -2,10 +2,11 @@
 
 use fuzz_support::Target;
 
-use crate::{File, SpinManifest};
+use crate::migrations::{Script, hazards, select};
+use crate::{Settings, SpinManifest};
 
 /// All targets of this crate.
-pub const TARGETS: &[Target] = &[("project_file", project_file)];
+pub const TARGETS: &[Target] = &[("project_file", project_file), ("migration", migration)];
 
 /// Parses the input as `euston.toml` and as `spin.toml`.
 ///
@@ -18,13 +19,36 @@ pub fn project_file(data: &[u8]) {
     if let Err(error) = SpinManifest::parse(text) {
         assert!(lines.contains(&error.line), "{error}");
     }
-    match (File::parse(text), File::parse(&format!("#\n{text}"))) {
+    match (
+        Settings::parse(text),
+        Settings::parse(&format!("#\n{text}")),
+    ) {
         (Err(error), Err(shifted)) => {
             assert!(lines.contains(&error.line), "{error}");
             assert_eq!(error.message, shifted.message);
         }
         (file, shifted) => assert_eq!(file, shifted),
     }
+}
+
+/// Reads the input as a migration, and its lines as the paths of a directory.
+///
+/// # Panics
+/// If a statement moves to a later line than the last, or a "down" file is selected.
+pub fn migration(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let lines = 1..=text.split('\n').count();
+    match Script::new(&text) {
+        Ok(script) => assert!(hazards(&script.sql).all(|hazard| lines.contains(&hazard.line))),
+        Err(line) => assert!(lines.contains(&line)),
+    }
+    let selection = select(&text.lines().map(str::to_owned).collect(), None).unwrap_or_default();
+    assert!(
+        selection
+            .migrations
+            .iter()
+            .all(|(_, path)| !path.ends_with(".down.sql"))
+    );
 }
 
 #[cfg(test)]
@@ -42,6 +66,8 @@ mod tests {
     fn the_corpus_passes() {
         let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
         let seeds = [example(), MANIFEST].map(|seed| ("project_file", seed.as_bytes().to_vec()));
+        let sql = b"-- migrate:up\nBEGIN; DROP TABLE [a];--> statement-breakpoint\nCREATE TRIGGER t BEGIN ';'; END;\n1_a.down.sql";
+        let seeds = [&seeds[..], &[("migration", sql.to_vec())]].concat();
         fuzz_support::replay(&corpus, TARGETS, &seeds);
     }
 
@@ -51,6 +77,18 @@ mod tests {
             failure_persistence: None,
             ..ProptestConfig::default()
         })]
+
+        #[test]
+        fn a_statement_keeps_its_line_in_a_migration(
+            start in r"(BEGIN\nTRANSACTION;|COMMIT;|DROP\nTABLE é;|SELECT ';\n';|/\*;\n\*/|-- ';\n|SELECT 1--> statement-breakpoint\n|\n){0,8}",
+            rest in r"('|\[|--|/\*|é|;|\n|create trigger |end|1\.down\.sql){0,8}",
+        ) {
+            let text = format!("{start}UPDATE {rest}");
+            migration(text.as_bytes());
+            let sql = Script::new(&text).unwrap().sql;
+            let update = hazards(&sql).find(|hazard| hazard.verb == "UPDATE").unwrap();
+            prop_assert_eq!(update.line, start.split('\n').count());
+        }
 
         #[test]
         fn the_invariants_hold_with_any_value_replaced(
@@ -83,7 +121,7 @@ mod tests {
             }));
             let (at, key) = index.get(&keys);
             lines[*at].insert_str(key.len(), &letter);
-            let error = File::parse(&lines.join("\n")).unwrap_err();
+            let error = Settings::parse(&lines.join("\n")).unwrap_err();
             prop_assert_eq!(error.line, at + 1);
             prop_assert!(error.message.ends_with(&format!("did you mean `{key}`?")), "{}", error);
         }

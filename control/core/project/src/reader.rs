@@ -83,6 +83,13 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Does not count as reading the key.
+    pub(crate) fn is_table(&mut self, key: &'static str) -> Result<bool> {
+        let value = self.find(key)?;
+        self.known.pop();
+        Ok(value.is_some_and(|value| value.get_ref().as_table().is_some()))
+    }
+
     fn parsed<T>(
         &self,
         key: &str,

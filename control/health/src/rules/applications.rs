@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use euston_api::release::DISCONNECTED;
 use jiff::Timestamp;
 
 use super::Facts;
@@ -34,7 +35,11 @@ pub(super) fn check(facts: &Facts, pods: &Pods<'_>, usage: &Usage, out: &mut Vec
         .iter()
         .filter(|(one, _)| !WORKLOADS.contains(&one.kind.as_str()))
     {
-        if let Some(why) = pods.iter().find_map(|pod| blockage(pod)) {
+        if let Some(why) = pods
+            .iter()
+            .filter(|pod| !pod.is_ready())
+            .find_map(|pod| blockage(pod))
+        {
             // A Job's pods may wait for capacity.
             let is_down = subject.kind != "Job" && !pods.iter().any(|pod| pod.is_ready());
             out.push(subject.problem(
@@ -43,6 +48,13 @@ pub(super) fn check(facts: &Facts, pods: &Pods<'_>, usage: &Usage, out: &mut Vec
                 &why,
                 &inspect(subject),
             ));
+        }
+    }
+    for (subject, pods) in pods {
+        let mut ready = pods.iter().filter(|pod| pod.is_ready());
+        if let Some(cause) = ready.find_map(|pod| pod.condition(DISCONNECTED, "True")) {
+            let remedy = "check the trigger's server, its address and its credentials";
+            out.push(subject.problem(Failure, "TriggerDisconnected", &cause.message, remedy));
         }
     }
     for app in facts.objects.of("SpinApp") {
@@ -88,6 +100,7 @@ fn blockage(pod: &Object) -> Option<String> {
             "" | "ContainerCreating" | "PodInitializing"
         )
     });
+    let cause = cause.or(pod.condition(DISCONNECTED, "True"));
     let cause = cause.or(pod.condition("PodScheduled", "False"))?;
     Some(format!(
         "pod {}: {}: {}",

@@ -4,6 +4,7 @@ use super::Now;
 use super::desired::{DesiredContainer, DesiredState, Role};
 use super::state::{ContainerView, EndCause, Observed, Resize, Setup};
 use super::status::{SHUTDOWN_MESSAGE, StatusContext, incomplete, is_ready};
+use euston_api::release::DISCONNECTED;
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -32,7 +33,8 @@ const ALWAYS: [&str; 5] = [
     READY,
 ];
 /// The conditions that it reports only at times. Other components may write them too.
-const AT_TIMES: [&str; 4] = [
+const AT_TIMES: [&str; 5] = [
+    DISCONNECTED,
     RESIZE_PENDING,
     RESIZE_IN_PROGRESS,
     DISRUPTION_TARGET,
@@ -146,6 +148,10 @@ pub(super) fn conditions(
     }
     conditions.extend(resizing(desire, observed).map(|is| (RESIZE_IN_PROGRESS, is)));
     conditions.extend((around.schedules.clone()).map(|list| (SCHEDULES, (true, None, Some(list)))));
+    conditions.extend(
+        (around.disconnected.clone())
+            .map(|why| (DISCONNECTED, (true, Some("NotSubscribed"), Some(why)))),
+    );
     let disruption = match observed.ending.as_ref().map(|ending| &ending.cause) {
         Some(EndCause::Evicted(message)) => Some(message.clone()),
         Some(EndCause::Shutdown) => Some(SHUTDOWN_MESSAGE.to_owned()),

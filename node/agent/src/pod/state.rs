@@ -91,6 +91,8 @@ pub(crate) struct Run {
     /// Whether it has to pass a startup probe, or a readiness probe, at all.
     pub(crate) must_start: bool,
     pub(crate) must_be_ready: bool,
+    /// An MQTT or Redis trigger has never been subscribed.
+    pub(crate) awaits_subscription: bool,
     /// A resize that is in progress or has failed.
     pub(crate) resize: Option<Resize>,
     /// It was killed while it was being stopped.
@@ -119,6 +121,7 @@ impl Run {
             readiness: begin(&handlers.readiness),
             must_start: handlers.startup.is_some(),
             must_be_ready: handlers.readiness.is_some(),
+            awaits_subscription: false,
             resize: None,
             killed: false,
         }
@@ -129,7 +132,9 @@ impl Run {
     }
 
     pub(crate) fn ready(&self) -> bool {
-        self.started() && (!self.must_be_ready || self.readiness.verdict() == Some(true))
+        self.started()
+            && !self.awaits_subscription
+            && (!self.must_be_ready || self.readiness.verdict() == Some(true))
     }
 
     pub(crate) fn probe(&self, kind: ProbeKind) -> &ProbeRun {

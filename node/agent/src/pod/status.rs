@@ -23,6 +23,8 @@ pub(crate) struct StatusContext {
     pub(crate) resize_pending: Option<(&'static str, String)>,
     /// The cron triggers of its running containers, as JSON.
     pub(crate) schedules: Option<String>,
+    /// Why an MQTT or Redis trigger is not subscribed.
+    pub(crate) disconnected: Option<String>,
 }
 
 /// Puts the status together.

@@ -1,6 +1,6 @@
 //! Streams this node's request load to the controllers: that of request-scaled Services, and of those with checked rollouts.
 //!
-//! `services` holds the changes since the previous line, and `rollouts` a complete list. A line is sent immediately when a request
+//! `services` and `first_calls` hold the changes since the previous line, and `rollouts` a complete list. A line is sent immediately when a request
 //! starts to wait for a pod or a canary fails, and otherwise once a second. Occasional lines without changes serve as a keep-alive.
 
 use super::{Api, MASTERS, refusal};
@@ -37,6 +37,8 @@ struct LoadReporter {
     /// The loads that were last sent.
     sent: HashMap<(Arc<str>, Arc<str>), Load>,
     sampler: ActivitySampler,
+    /// The version of the first calls that was last sent.
+    first_calls: u64,
     /// The reports that were last sent.
     rollouts: Vec<ServiceReport>,
     /// When the next line is due, and when the next keep-alive is.
@@ -54,6 +56,7 @@ async fn stream(State(api): State<Api>, peer: Option<Extension<PeerIdentity>>) -
         net: api.net.clone(),
         sent: HashMap::new(),
         sampler: ActivitySampler::default(),
+        first_calls: 0,
         rollouts: Vec::new(),
         next: now,
         silence: now,
@@ -95,11 +98,17 @@ impl LoadReporter {
             let is_quiet =
                 rollouts == self.rollouts && rollouts.iter().all(|one| one.requests == 0);
             self.rollouts = rollouts;
-            if changes.is_empty() && is_quiet && now < self.silence {
+            let first_calls = self
+                .net
+                .table()
+                .first_calls()
+                .changes(&mut self.first_calls);
+            if changes.is_empty() && first_calls.is_empty() && is_quiet && now < self.silence {
                 continue;
             }
             self.silence = now + SILENCE_MAX;
-            let line = json!({"services": changes, "rollouts": self.rollouts});
+            let line =
+                json!({"services": changes, "rollouts": self.rollouts, "first_calls": first_calls});
             return format!("{line}\n").into();
         }
     }

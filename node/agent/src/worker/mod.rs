@@ -127,6 +127,8 @@ struct Slot {
     pending_start: Option<LifecycleEvent>,
     /// Why the agent is stopping it, for its last state.
     fault: Option<String>,
+    /// Of its MQTT and Redis triggers, while it runs.
+    triggers: Option<Box<euston_runtime::TriggerStatus>>,
     /// The back-off for which an event has been recorded.
     noted: Option<Duration>,
     /// Numbers the container's starts, so that late results of a cancelled one are recognized.

@@ -11,6 +11,7 @@ use crate::pod::recover::essentials;
 use crate::pod::state::{HoldReason, Stage};
 use crate::pod::status::{StatusContext, status, waits_for};
 use crate::standby;
+use euston_api::release::DISCONNECTED;
 use euston_client::{EventType, ObjectKey};
 use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
 use std::sync::Arc;
@@ -54,6 +55,10 @@ impl Worker {
             generation: self.pod.metadata.generation,
             conditions: self.known_conditions(),
             schedules: self.schedules(),
+            disconnected: self
+                .slots
+                .iter()
+                .find_map(|slot| slot.triggers.as_ref()?.problem.clone()),
             resize_pending: self
                 .deferred
                 .as_ref()
@@ -91,7 +96,7 @@ impl Worker {
             let has = |list: &[PodCondition]| list.iter().any(|c| c.type_ == **type_);
             has(&around.conditions) && !has(status.conditions.as_deref().unwrap_or_default())
         };
-        let gone = [RESIZE_PENDING, RESIZE_IN_PROGRESS, SCHEDULES]
+        let gone = [RESIZE_PENDING, RESIZE_IN_PROGRESS, SCHEDULES, DISCONNECTED]
             .into_iter()
             .filter(gone)
             .collect();

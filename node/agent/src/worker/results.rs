@@ -4,7 +4,7 @@ use super::Worker;
 use crate::hooks::{self, Target};
 use crate::launch::{LOG_CLOSE, Running};
 use crate::pod::probe::ProbeKind;
-use crate::pod::state::{EndCause, HoldReason, LifecycleEvent};
+use crate::pod::state::{EndCause, HoldReason, LifecycleEvent, Stage};
 use crate::volumes::layer;
 use crate::volumes::limits::Limits;
 use crate::volumes::populate::Part;
@@ -50,6 +50,10 @@ pub(super) enum OperationResult {
         generation: u32,
         exit: Exit,
     },
+    TriggersChanged {
+        index: usize,
+        generation: u32,
+    },
     /// A volume has passed its limit.
     VolumeFull(String),
     Nothing,
@@ -59,6 +63,11 @@ impl Worker {
     pub(super) async fn take_result(&mut self, result: OperationResult) {
         match result {
             OperationResult::Nothing => {}
+            OperationResult::TriggersChanged { index, generation } => {
+                if self.slots[index].generation == generation {
+                    self.follow_triggers(index);
+                }
+            }
             OperationResult::VolumeFull(message) => {
                 self.event(EventType::Warning, "Evicted", message.clone());
                 let (cause, now) = (EndCause::Evicted(message), self.context.clock.now());
@@ -225,7 +234,29 @@ impl Worker {
     fn report_started(&mut self, index: usize) {
         if let Some(event) = self.slots[index].pending_start.take() {
             self.apply_event(event);
+            self.follow_triggers(index);
         }
+    }
+
+    /// Reads the state of a container's MQTT and Redis triggers, and waits for its next change.
+    fn follow_triggers(&mut self, index: usize) {
+        let slot = &mut self.slots[index];
+        let application = slot.running.as_ref().map(|one| &one.live.application);
+        slot.triggers = application
+            .and_then(|one| one.trigger_status())
+            .map(Box::new);
+        let (Some(application), Some(status)) = (application.cloned(), slot.triggers.clone())
+        else {
+            return;
+        };
+        if let Stage::Running(run) = &mut self.observed.containers[index].stage {
+            run.awaits_subscription = !status.has_subscribed;
+        }
+        let generation = slot.generation;
+        self.op(async move {
+            application.triggers_changed(&status).await;
+            OperationResult::TriggersChanged { index, generation }
+        });
     }
 
     async fn exited(&mut self, index: usize, exit: Exit) {

@@ -9,6 +9,8 @@ pub use broker::Broker;
 pub use publisher::Publisher;
 pub(crate) use publisher::Publishers;
 pub use rumqttc::QoS;
+#[doc(hidden)]
+pub use subscription::Received;
 pub use subscription::{Filter, Message, Subscription};
 
 use crate::Error;

@@ -5,11 +5,11 @@ use super::{Broker, check_text};
 use crate::Error;
 use crate::network::Dialer;
 use crate::pool::{CONNECT_TIMEOUT, bounded};
-use rumqttc::{Packet, PubAck, PubComp, PubRec, Publish, QoS, Subscribe, SubscribeReasonCode};
+use rumqttc::{Packet, PubAck, PubComp, PubRec, QoS, Subscribe, SubscribeReasonCode, Unsubscribe};
 use std::pin::pin;
 use tokio::time::{Instant, timeout_at};
 
-/// A larger message closes the connection.
+/// A larger message is skipped.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
 /// A valid topic filter with its quality of service.
@@ -42,13 +42,28 @@ pub struct Message {
     pub payload: Vec<u8>,
 }
 
+/// What a subscription yields.
+#[doc(hidden)]
+#[derive(Debug, PartialEq, Eq)]
+pub enum Received {
+    Message(Message),
+    /// The topic of a message above 16 MiB.
+    Skipped(String),
+    /// The broker has ended the subscription, and has sent what it still had.
+    End,
+}
+
 /// Messages are read on demand, so a backlog stays on the broker.
 pub struct Subscription {
     session: Session,
     /// A message that came before the subscription was confirmed.
-    early: Option<Publish>,
-    /// Owed for the last message.
-    acknowledgement: Option<Packet>,
+    early: Option<(Packet, bool)>,
+    /// Sent in one write when the read buffer has no further packet, which bounds it.
+    unsent: Vec<Packet>,
+    /// `None` once it is sent.
+    unsubscribe: Option<Unsubscribe>,
+    /// Set once the broker has confirmed that: whether no message has come since the last ping.
+    is_drained: Option<bool>,
 }
 
 impl Subscription {
@@ -59,42 +74,44 @@ impl Subscription {
     ) -> Result<Self, Error> {
         let mut session = Session::connect(dialer, broker).await?;
         session.send(Packet::Subscribe(filter.0.clone())).await?;
-        let early = match session.receive(MESSAGE_BYTES_MAX).await? {
-            Packet::SubAck(ack) if ack.return_codes.contains(&SubscribeReasonCode::Failure) => {
-                return Err(Error::Query("the broker refused the subscription".into()));
+        let early = loop {
+            match session.take(MESSAGE_BYTES_MAX)? {
+                Some((Packet::SubAck(ack), _))
+                    if ack.return_codes.contains(&SubscribeReasonCode::Failure) =>
+                {
+                    return Err(Error::Query("the broker refused the subscription".into()));
+                }
+                Some((Packet::SubAck(_), _)) => break None,
+                message @ Some((Packet::Publish(_), _)) => break message,
+                Some(_) => return Err(unexpected()),
+                None => session.fill().await?,
             }
-            Packet::SubAck(_) => None,
-            Packet::Publish(message) => Some(message),
-            _ => return Err(unexpected()),
         };
+        let topics = filter
+            .0
+            .filters
+            .iter()
+            .map(|one| one.path.clone())
+            .collect();
         Ok(Self {
             session,
             early,
-            acknowledgement: None,
+            unsent: Vec::new(),
+            unsubscribe: Some(Unsubscribe { pkid: 2, topics }),
+            is_drained: None,
         })
     }
 
-    /// Acknowledges the previous message and waits for the next.
+    /// Waits for the next message of at most 16 MiB. Earlier ones are acknowledged before it waits.
     ///
     /// # Errors
     /// The connection has failed; subscribe again.
     pub async fn next(&mut self) -> Result<Message, Error> {
-        if let Some(packet) = self.acknowledgement.take() {
-            self.send(packet).await?;
+        loop {
+            if let Received::Message(message) = self.receive(std::future::pending()).await? {
+                return Ok(message);
+            }
         }
-        let message = match self.early.take() {
-            Some(message) => message,
-            None => self.receive().await?,
-        };
-        self.acknowledgement = match message.qos {
-            QoS::AtMostOnce => None,
-            QoS::AtLeastOnce => Some(Packet::PubAck(PubAck::new(message.pkid))),
-            QoS::ExactlyOnce => Some(Packet::PubRec(PubRec::new(message.pkid))),
-        };
-        Ok(Message {
-            topic: message.topic,
-            payload: message.payload.into(),
-        })
     }
 
     /// Keeps the connection alive until `work` completes. [`Self::next`] reports a failure of the connection.
@@ -104,40 +121,88 @@ impl Subscription {
             if let Ok(result) = timeout_at(self.session.send_by, work.as_mut()).await {
                 return result;
             }
-            if self.send(Packet::PingReq).await.is_err() {
+            self.unsent.push(Packet::PingReq);
+            if self.flush().await.is_err() {
                 return work.await;
             }
         }
     }
 
-    async fn receive(&mut self) -> Result<Publish, Error> {
-        let mut awaits_response = false;
+    /// As [`Self::next`], and unsubscribes when `closing` completes.
+    #[doc(hidden)]
+    pub async fn receive(&mut self, closing: impl Future<Output = ()>) -> Result<Received, Error> {
+        let (mut closing, mut awaits_response) = (pin!(closing), false);
         loop {
+            while let Some((packet, is_skipped)) = self.take()? {
+                if let Some(received) = self.accept(packet, is_skipped)? {
+                    return Ok(received);
+                }
+            }
             // Also due while messages keep coming that need no acknowledgement.
             if Instant::now() >= self.session.send_by {
                 if std::mem::replace(&mut awaits_response, true) {
                     let why = "the broker does not respond to pings";
                     return Err(Error::Connection(why.into()));
                 }
-                self.send(Packet::PingReq).await?;
+                self.unsent.push(Packet::PingReq);
             }
-            let deadline = self.session.send_by;
-            let received = timeout_at(deadline, self.session.receive(MESSAGE_BYTES_MAX));
-            let Ok(packet) = received.await else { continue };
-            awaits_response = false;
-            match packet? {
-                Packet::Publish(message) => return Ok(message),
-                Packet::PubRel(release) => {
-                    let complete = PubComp::new(release.pkid);
-                    self.send(Packet::PubComp(complete)).await?;
+            self.flush().await?;
+            tokio::select! {
+                biased;
+                () = &mut closing, if self.unsubscribe.is_some() => {
+                    self.unsent.extend(self.unsubscribe.take().map(Packet::Unsubscribe));
                 }
-                Packet::PingResp | Packet::SubAck(_) => {}
-                _ => return Err(unexpected()),
+                filled = timeout_at(self.session.send_by, self.session.fill()) => {
+                    awaits_response &= filled.ok().transpose()?.is_none();
+                }
             }
         }
     }
 
-    async fn send(&mut self, packet: Packet) -> Result<(), Error> {
-        bounded(CONNECT_TIMEOUT, Box::pin(self.session.send(packet))).await
+    fn take(&mut self) -> Result<Option<(Packet, bool)>, Error> {
+        match self.early.take() {
+            None => self.session.take(MESSAGE_BYTES_MAX),
+            early => Ok(early),
+        }
+    }
+
+    fn accept(&mut self, packet: Packet, is_skipped: bool) -> Result<Option<Received>, Error> {
+        match (packet, self.is_drained) {
+            (Packet::Publish(message), _) => {
+                self.is_drained = self.is_drained.and(Some(false));
+                self.unsent.extend(match message.qos {
+                    QoS::AtMostOnce => None,
+                    QoS::AtLeastOnce => Some(Packet::PubAck(PubAck::new(message.pkid))),
+                    QoS::ExactlyOnce => Some(Packet::PubRec(PubRec::new(message.pkid))),
+                });
+                let (topic, payload) = (message.topic, message.payload.to_vec());
+                return Ok(Some(match is_skipped {
+                    true => Received::Skipped(topic),
+                    false => Received::Message(Message { topic, payload }),
+                }));
+            }
+            (Packet::PubRel(release), _) => {
+                self.is_drained = self.is_drained.and(Some(false));
+                self.unsent
+                    .push(Packet::PubComp(PubComp::new(release.pkid)));
+            }
+            // A broker may still send the messages that it has queued (MQTT 3.1.1, 3.10.4).
+            (Packet::UnsubAck(_), _) | (Packet::PingResp, Some(false)) => {
+                self.is_drained = Some(true);
+                self.unsent.push(Packet::PingReq);
+            }
+            (Packet::PingResp, Some(true)) => return Ok(Some(Received::End)),
+            (Packet::PingResp | Packet::SubAck(_), _) => {}
+            _ => return Err(unexpected()),
+        }
+        Ok(None)
+    }
+
+    async fn flush(&mut self) -> Result<(), Error> {
+        let packets = std::mem::take(&mut self.unsent);
+        if packets.is_empty() {
+            return Ok(());
+        }
+        bounded(CONNECT_TIMEOUT, Box::pin(self.session.send_all(&packets))).await
     }
 }

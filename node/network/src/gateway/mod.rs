@@ -26,4 +26,5 @@ mod tests;
 pub use certs::{BadCertificate, CertificateSlot, Certificates};
 pub use ingress::{Backend, FORCE_TLS, IngressDef, Route};
 pub use listen::{Gateway, GatewayConfig, ListenPort};
+pub use restriction::ExactPaths;
 pub use routes::Routes;

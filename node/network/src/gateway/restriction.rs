@@ -86,6 +86,26 @@ impl Folded {
     }
 }
 
+/// Some paths in all their spellings.
+pub struct ExactPaths(Vec<Restriction>);
+
+impl ExactPaths {
+    /// The paths have no query.
+    pub fn new<'a>(paths: impl Iterator<Item = &'a str>) -> Self {
+        Self(
+            paths
+                .map(|path| Restriction::new(path, Extent::Exact))
+                .collect(),
+        )
+    }
+
+    /// Whether an application could read this path as one of them.
+    pub fn cover(&self, path: &str) -> bool {
+        let folded = std::cell::LazyCell::new(|| Folded::of(path));
+        self.0.iter().any(|one| one.covers(&folded))
+    }
+}
+
 /// The paths of a restricted rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Restriction {

@@ -1,5 +1,6 @@
 //! The public interface of a node's pod network. It connects the parts, and delegates to them.
 
+mod events;
 #[cfg(test)]
 mod link_sim;
 

@@ -89,7 +89,9 @@ impl Balancer {
         let mut deadline: Option<Instant> = None;
         let mut external: Option<(SocketAddr, &str)> = None;
         loop {
-            let Some((endpoint, trial)) = service.route(port, scope, client, &tried) else {
+            let Some((endpoint, trial)) =
+                service.route(port, scope, client, &tried, request.extensions())
+            else {
                 if let (None, Some((to, why))) = (deadline, external) {
                     return Err(SendError::Refused {
                         to: to.to_string(),
@@ -172,7 +174,9 @@ impl Balancer {
         loop {
             let service = now.as_deref().unwrap_or(service);
             set_held(false);
-            let Some((endpoint, trial)) = service.route(port, scope, client, &tried) else {
+            let Some((endpoint, trial)) =
+                service.route(port, scope, client, &tried, request.extensions())
+            else {
                 let refused = !tried.is_empty();
                 tried.clear();
                 if cold_start.is_none() && service.endpoints().is_empty() {

@@ -2,9 +2,10 @@
 //!
 //! It samples the round-robin position, which every request advances anyway.
 
-use super::{Key, ServiceTable, Writer};
+use super::{CallClass, Key, ServiceTable, Writer};
 use ahash::AHashMap;
 use euston_api::canary::ServiceReport;
+use euston_api::release::DELIVERIES_SUFFIX;
 use std::sync::Arc;
 
 /// Fewer requests in a Service's whole life are not traffic, whenever they came.
@@ -28,7 +29,10 @@ impl ActivitySampler {
                 continue;
             };
             let set = service.endpoints();
-            let (total, check) = (set.requests(), set.check().map(|check| check.report()));
+            let (total, check) = (
+                set.requests(),
+                set.check().map(|check| check.report(CallClass::Request)),
+            );
             let before = self.before.as_ref().and_then(|all| all.get(&key));
             let requests = total.saturating_sub(*before.unwrap_or(&total)) + set.in_flight();
             // A Service that appears later without a check was scaled to zero, or has just been annotated.
@@ -41,6 +45,15 @@ impl ActivitySampler {
                     requests,
                     has_earlier_requests,
                     check,
+                });
+            }
+            let deliveries = set.check().map(|check| check.report(CallClass::Job));
+            if deliveries.as_ref().is_some_and(|report| report.routed > 0) {
+                reports.push(ServiceReport {
+                    namespace: key.0.to_string(),
+                    name: format!("{}{DELIVERIES_SUFFIX}", key.1),
+                    check: deliveries,
+                    ..ServiceReport::default()
                 });
             }
             totals.insert(key, total);

@@ -3,13 +3,14 @@
 //!
 //! The share shrinks with each failure, so the harm is bounded even while no controller can end the check.
 
-use super::{Endpoint, ServiceTable};
+use super::{CallClass, Endpoint, ServiceTable};
 use crate::body::{Body, is_shed};
 use crate::error::failure_status;
+use crate::event::{is_not_started, run_time};
 use crate::handler::Undelivered;
 use euston_api::canary::CheckReport;
-use http::Response;
-use parking_lot::Mutex;
+use http::{Response, StatusCode};
+use parking_lot::{Mutex, MutexGuard};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +20,17 @@ use tokio::time::Instant;
 const SHARE: u64 = 4;
 /// The Service's requests per failure of the canary, after the first. This keeps its failures under 5 % from the 21st request on.
 const REQUESTS_PER_FAILURE: u64 = 40;
+/// The same for event deliveries, which are fewer, and whose events are kept.
+const DELIVERIES_PER_FAILURE: u64 = 8;
+/// A delivery has failed if it takes this many times as long as the old pods' slowest, plus a margin for a cold start.
+const SLOWDOWN_MAX: u32 = 3;
+const SLOWDOWN_MARGIN: Duration = Duration::from_millis(500);
 /// A request whose client leaves after this long has failed. An earlier departure says nothing about the pod.
 const ABANDONED_AFTER: Duration = Duration::from_millis(500);
 /// This many failures are reported immediately. They suffice for a verdict, and later ones would only add load.
 const URGENT_FAILURES: u64 = 8;
 /// The cause ends up in an annotation, a condition and an event.
-const CAUSE_BYTES_MAX: usize = 600;
+pub(super) const CAUSE_BYTES_MAX: usize = 600;
 
 #[derive(Debug, Default)]
 struct Tally {
@@ -34,9 +40,41 @@ struct Tally {
     /// Requests that the old pods have shed, and that are not in `report`.
     old_shed: u64,
     has_canary_shed: bool,
+    /// Of the deliveries that the old pods have completed.
+    slowest: Option<Duration>,
 }
 
 impl Tally {
+    /// Whether a request has failed; `None` if it does not count.
+    fn judge(
+        &mut self,
+        class: CallClass,
+        is_canary: bool,
+        response: &Response<Body>,
+    ) -> Option<bool> {
+        let (is_job, status) = (class == CallClass::Job, response.status());
+        if is_job && is_not_started(response) {
+            return None;
+        }
+        if is_shed(response) || is_job && status == StatusCode::TOO_MANY_REQUESTS {
+            self.shed(is_canary);
+            return is_canary.then_some(true);
+        }
+        if !is_job || !is_canary {
+            self.slowest = self.slowest.max(run_time(response));
+            return Some(class.is_failure(status));
+        }
+        let cause = match run_time(response).zip(self.slowest) {
+            _ if class.is_failure(status) => format!("status {status}"),
+            Some((new, old)) if new > old * SLOWDOWN_MAX + SLOWDOWN_MARGIN => {
+                format!("a delivery took {new:.1?}, and the old pods need at most {old:.1?}")
+            }
+            _ => return Some(false),
+        };
+        self.report.cause.get_or_insert(cause);
+        Some(true)
+    }
+
     /// Overload spares the canary, so the old pods' shed requests would excuse any of its failures. They count only if it gives
     /// the same response, which then comes from the application.
     fn shed(&mut self, is_canary: bool) {
@@ -51,10 +89,14 @@ impl Tally {
 
     /// Counts a request, and decides whether the canary gets it. The canary has one request of this node at a time, so a release
     /// that hangs holds up no more than that.
-    fn route(&mut self, has_canary: bool) -> bool {
+    fn route(&mut self, class: CallClass, has_canary: bool) -> bool {
+        let per_failure = match class {
+            CallClass::Request => REQUESTS_PER_FAILURE,
+            CallClass::Job => DELIVERIES_PER_FAILURE,
+        };
         let report = &mut self.report;
         report.routed += 1;
-        let due = (self.last + SHARE).max(SHARE + report.new.failures * REQUESTS_PER_FAILURE);
+        let due = (self.last + SHARE).max(SHARE + report.new.failures * per_failure);
         let is_chosen = has_canary && !report.pending && report.routed >= due;
         if is_chosen {
             (report.pending, self.last) = (true, report.routed);
@@ -63,43 +105,52 @@ impl Tally {
     }
 }
 
-/// The running check of one Service.
+/// The running check of one Service. Deliveries are counted apart, or many good requests would hide their failures.
 #[derive(Debug)]
-pub(super) struct Check(Mutex<Tally>);
+pub(super) struct Check([Mutex<Tally>; 2]);
 
 impl Check {
     /// The check with this ID: `before` if that is the same one, so that its counts continue.
     pub(super) fn continuing(id: &str, before: Option<&Arc<Self>>) -> Arc<Self> {
-        let same = before.filter(|before| before.0.lock().report.id == id);
+        let same = before.filter(|before| before.tally(CallClass::Request).report.id == id);
         same.cloned().unwrap_or_else(|| {
-            let mut tally = Tally::default();
-            tally.report.id = id.to_owned();
-            Arc::new(Self(Mutex::new(tally)))
+            Arc::new(Self(std::array::from_fn(|_| {
+                let mut tally = Tally::default();
+                tally.report.id = id.to_owned();
+                Mutex::new(tally)
+            })))
         })
+    }
+
+    fn tally(&self, class: CallClass) -> MutexGuard<'_, Tally> {
+        self.0[class as usize].lock()
     }
 
     /// Begins a request. Returns `canary` if that is to get it.
     pub(super) fn begin(
         self: &Arc<Self>,
+        class: CallClass,
         canary: Option<&Arc<Endpoint>>,
     ) -> (Option<Arc<Endpoint>>, Trial) {
-        let is_canary = self.0.lock().route(canary.is_some());
+        let is_canary = self.tally(class).route(class, canary.is_some());
         let trial = Trial {
             check: self.clone(),
+            class,
             is_canary,
             began: Some(Instant::now()),
         };
         (canary.filter(|_| is_canary).cloned(), trial)
     }
 
-    pub(super) fn report(&self) -> CheckReport {
-        self.0.lock().report.clone()
+    pub(super) fn report(&self, class: CallClass) -> CheckReport {
+        self.tally(class).report.clone()
     }
 }
 
 /// A request during a check. If it is dropped unfinished, its client has left.
 pub(crate) struct Trial {
     check: Arc<Check>,
+    class: CallClass,
     is_canary: bool,
     /// `None` once it is finished.
     began: Option<Instant>,
@@ -113,23 +164,23 @@ impl Trial {
         table: &ServiceTable,
     ) {
         self.began = None;
-        let status = match outcome {
-            Ok(response) if is_shed(response) => {
-                self.check.0.lock().shed(self.is_canary);
-                self.is_canary.then_some(response.status())
+        let failed = match outcome {
+            Ok(response) => {
+                self.check
+                    .tally(self.class)
+                    .judge(self.class, self.is_canary, response)
             }
-            Ok(response) => Some(response.status()),
-            Err(Undelivered::Failed(error)) => Some(failure_status(error)),
+            Err(Undelivered::Failed(error)) => Some(failure_status(error).is_server_error()),
             Err(Undelivered::Refused { .. }) => None,
         };
-        if self.record(status.map(|status| status.is_server_error())) {
+        if self.record(failed) {
             table.notify_urgent();
         }
     }
 
     /// Returns whether the outcome should be reported immediately.
     fn record(&self, failed: Option<bool>) -> bool {
-        let report = &mut self.check.0.lock().report;
+        let report = &mut self.check.tally(self.class).report;
         report.pending &= !self.is_canary;
         let Some(failed) = failed else {
             return false;
@@ -163,7 +214,7 @@ impl ServiceTable {
             let Some(check) = set.check().filter(|_| set.is_canary(pod)) else {
                 continue;
             };
-            let known = &mut check.0.lock().report.cause;
+            let known = &mut check.tally(CallClass::Request).report.cause;
             if known.is_none() {
                 *known = Some(cause[..cause.floor_char_boundary(CAUSE_BYTES_MAX)].to_owned());
                 self.notify_urgent();
@@ -177,7 +228,6 @@ mod tests {
     use super::*;
     use crate::body::plain;
     use crate::table::{ActivitySampler, Scope, Tried};
-    use http::StatusCode;
     use serde_json::json;
 
     const OLD: &str = "10.128.0.2";
@@ -209,7 +259,13 @@ mod tests {
     /// Whether the canary got the request, which is in flight until the trial ends.
     fn begin(table: &ServiceTable) -> (bool, Option<Trial>) {
         let web = table.by_name("shop", "web").unwrap();
-        let routed = web.route(Some(0), Scope::Internal, None, &Tried::default());
+        let routed = web.route(
+            Some(0),
+            Scope::Internal,
+            None,
+            &Tried::default(),
+            &http::Extensions::new(),
+        );
         let (endpoint, trial) = routed.unwrap();
         (endpoint.addr.ip().to_string() == CANARY, trial)
     }
@@ -297,14 +353,40 @@ mod tests {
         assert_eq!(sample(&mut ActivitySampler::default()), [(0, true)]);
     }
 
+    #[test]
+    fn a_delivery_fails_unless_it_succeeds_about_as_fast_as_on_the_old_pods() {
+        let mut tally = Tally::default();
+        for (is_canary, status, result, expect) in [
+            (false, 200, "1000000", Some(false)),
+            (false, 429, "1", None),
+            (true, 204, "3000000", Some(false)),
+            (true, 200, "4000000", Some(true)),
+            (true, 302, "1", Some(true)),
+            (true, 400, "1", Some(true)),
+            (true, 429, "1", Some(true)),
+            (true, 504, "timed-out", Some(true)),
+            (true, 503, "not-started", None),
+        ] {
+            let response = Response::builder()
+                .status(status)
+                .header(&crate::event::RESULT, result);
+            let response = response.body(crate::empty()).unwrap();
+            assert_eq!(
+                tally.judge(CallClass::Job, is_canary, &response),
+                expect,
+                "{status} {result}"
+            );
+        }
+    }
+
     #[tokio::test]
     async fn requests_that_only_the_old_pods_shed_are_no_baseline() {
         let (table, check) = (ServiceTable::new("node"), Check::continuing("1", None));
         let shed = |is_canary| {
-            let (_, mut trial) = check.begin(None);
+            let (_, mut trial) = check.begin(CallClass::Request, None);
             trial.is_canary = is_canary;
             trial.finish(&Ok(crate::body::shed("busy")), &table);
-            let CheckReport { old, new, .. } = check.report();
+            let CheckReport { old, new, .. } = check.report(CallClass::Request);
             (old.requests, old.failures, new.failures)
         };
         assert_eq!(

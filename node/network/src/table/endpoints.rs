@@ -317,6 +317,7 @@ impl EndpointSet {
     /// See [`Check::begin`]. `None` while the port has no canary.
     pub(super) fn begin_trial(
         &self,
+        class: super::CallClass,
         port: Option<usize>,
         local_only: bool,
         tried: &Tried,
@@ -326,7 +327,7 @@ impl EndpointSet {
         let usable = canaries.iter().find(|canary| {
             !tried.contains(&canary.addr) && (!local_only || canary.place == Location::ThisNode)
         });
-        Some(check.begin(usable))
+        Some(check.begin(class, usable))
     }
 
     /// Picks an endpoint of a port. Of the next two in round-robin order, takes the one with fewer

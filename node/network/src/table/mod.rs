@@ -9,6 +9,7 @@ mod canary;
 mod demand;
 mod early;
 mod endpoints;
+mod first_calls;
 mod model;
 pub mod names;
 mod outage;
@@ -26,6 +27,7 @@ pub(crate) use demand::{ActiveGuard, HeldGuard};
 pub use demand::{Demand, Load};
 pub(crate) use endpoints::InFlight;
 pub use endpoints::{Endpoint, EndpointSet, Location, Tried};
+pub use first_calls::{CallClass, FIRST_CALLS, FirstCalls};
 pub use model::{Backend, Hints, PortDef, PortRef, ServiceDef, SliceDef};
 pub use outage::LastEndpoint;
 pub(crate) use outlier::Fault;
@@ -123,11 +125,13 @@ impl Service {
         scope: Scope,
         client: Option<IpAddr>,
         tried: &Tried,
+        request: &http::Extensions,
     ) -> Option<(Arc<Endpoint>, Option<Trial>)> {
         let set = self.set.load();
         let mut trial = None;
         if set.check().is_some()
-            && let Some((canary, begun)) = set.begin_trial(port, self.is_local(scope), tried)
+            && let Some(class) = CallClass::of(request.get().copied())
+            && let Some((canary, begun)) = set.begin_trial(class, port, self.is_local(scope), tried)
         {
             if let Some(canary) = canary {
                 return Some((canary, Some(begun)));
@@ -251,6 +255,7 @@ pub struct ServiceTable {
     unattended: Mutex<Vec<ActiveGuard>>,
     held_requests: euston_shares::Pool,
     standbys: WarmStandbys,
+    first_calls: FirstCalls,
     /// The clients of Services with session affinity.
     sessions: Pool,
     /// The node cannot reach the control plane.
@@ -279,6 +284,7 @@ impl ServiceTable {
             unattended: Mutex::default(),
             held_requests: euston_shares::Pool::new(demand::NODE_HELD_MAX),
             standbys: WarmStandbys::default(),
+            first_calls: FirstCalls::default(),
             sessions: Pool::new(affinity::CLIENTS_MAX),
             offline: AtomicBool::new(false),
             read_only: AtomicBool::new(false),
@@ -303,6 +309,11 @@ impl ServiceTable {
         }
         drop(writer);
         self.endpoints_changed.notify_waiters();
+    }
+
+    #[doc(hidden)]
+    pub fn first_calls(&self) -> &FirstCalls {
+        &self.first_calls
     }
 
     /// This node's warm standbys.

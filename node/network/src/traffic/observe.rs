@@ -3,6 +3,7 @@
 use super::{COLD_STARTS, Snapshot, TRAPS, Traffic, Workload};
 use crate::body::{Body, is_shed};
 use crate::error::{SendError, failure_status};
+use crate::event::is_returned;
 use crate::extensions::Sender;
 use crate::handler::{Handlers, Undelivered};
 use crate::message::ClientTls;
@@ -36,6 +37,11 @@ impl Inbound<'_> {
     /// A refused request is not recorded, because another endpoint gets it.
     pub(crate) fn finish(mut self, outcome: &mut Result<Response<Body>, Undelivered>) {
         match outcome {
+            // A delivery that returns to its backlog is no error.
+            Ok(response) if response.status().is_server_error() && is_returned(response) => {
+                self.began = None;
+                self.span.respond(response.status());
+            }
             Ok(response) => {
                 self.status = response.status();
                 self.span.respond(self.status);

@@ -1,6 +1,7 @@
 //! Spin's cron trigger. It has no timer: the control plane assigns each run to one pod. See [`euston_spin::schedule`].
 
 use super::{Components, LOG_CONTEXT};
+use crate::first_calls::Recorder;
 use euston_sandbox::{Component, LogLevel, Message, Output};
 use euston_spin::CronTrigger;
 use euston_spin::schedule::{RunRequest, RunState, Schedule};
@@ -18,6 +19,7 @@ pub(crate) struct Schedules {
     entries: Vec<Entry>,
     timeout: Duration,
     output: Arc<dyn Output>,
+    recorder: Arc<Recorder>,
     is_closed: AtomicBool,
 }
 
@@ -35,6 +37,7 @@ impl Schedules {
         components: &Components,
         timeout: Duration,
         output: &Arc<dyn Output>,
+        recorder: &Arc<Recorder>,
     ) -> Option<Box<Self>> {
         let mut entries = Vec::<Entry>::new();
         for trigger in triggers {
@@ -60,6 +63,7 @@ impl Schedules {
                 entries,
                 timeout,
                 output: output.clone(),
+                recorder: recorder.clone(),
                 is_closed: AtomicBool::new(false),
             })
         })
@@ -90,11 +94,13 @@ impl Schedules {
         let (mut state, started) = entry.runs.lock().request(request.run, request.start);
         if let Some(result) = started {
             let (component, id) = (entry.component.clone(), entry.trigger.component.clone());
-            let output = self.output.clone();
+            let (output, recorder) = (self.output.clone(), self.recorder.clone());
             // The run outlives the request, but not its container.
             tokio::spawn(async move {
                 let timestamp = unix_time();
-                result.send_replace(match component.deliver(Message::Cron { timestamp }).await {
+                let outcome = component.deliver(Message::Cron { timestamp }).await;
+                recorder.job(&outcome);
+                result.send_replace(match outcome {
                     Ok(()) => RunState::Succeeded,
                     Err(error) => {
                         let message = format!("component {id:?} failed on a cron event: {error}");

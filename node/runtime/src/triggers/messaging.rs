@@ -3,6 +3,7 @@
 use crate::annotations::subscriptions::{SUBSCRIPTIONS, Subscriptions};
 use crate::error::ConfigResult;
 use crate::fencing;
+use crate::first_calls::Recorder;
 use crate::host::messaging::{PodMessaging, for_guest};
 use crate::host::resources::PodResources;
 use crate::image::ApplicationImage;
@@ -42,6 +43,7 @@ type Queued = (Message, (OwnedSemaphorePermit, Permit));
 pub(crate) struct Plan {
     subscriptions: Subscriptions,
     messaging: PodMessaging,
+    recorder: Arc<Recorder>,
     permission: Option<Arc<dyn Permission>>,
     output: Arc<dyn Output>,
 }
@@ -51,6 +53,7 @@ pub(crate) fn plan(
     image: &ApplicationImage,
     container: &str,
     resources: &PodResources<'_>,
+    recorder: &Arc<Recorder>,
 ) -> ConfigResult<Option<Box<Plan>>> {
     let (pod, handler) = (resources.pod, Export::MESSAGING.name);
     let skip = |why: &str| -> ConfigResult<Option<Box<Plan>>> {
@@ -67,6 +70,7 @@ pub(crate) fn plan(
         (Some(subscriptions), true) => Ok(Some(Box::new(Plan {
             subscriptions,
             messaging: resources.messaging(),
+ recorder: recorder.clone(),
             permission: resources.network.permission.clone(),
             output: resources.output.clone(),
         }))),
@@ -215,7 +219,9 @@ impl Plan {
             );
         }
         let message = euston_sandbox::Message::Messaging(for_guest(message));
-        if let Err(error) = component.deliver(message).await {
+        let outcome = component.deliver(message).await;
+        self.recorder.job(&outcome);
+        if let Err(error) = outcome {
             self.log(
                 LogLevel::Error,
                 &format!("failed on a message on {subject:?}: {error}"),

@@ -3,11 +3,12 @@
 //! A type that waits for events is a module with a `plan` function, and a row of [`DRIVERS`].
 
 pub(crate) mod command;
+pub(crate) mod connection;
 pub(crate) mod cron;
 pub(crate) mod http;
+mod inbox;
 pub(crate) mod messaging;
 mod mqtt;
-mod reconnect;
 mod redis;
 
 use crate::error::ConfigResult;
@@ -39,8 +40,9 @@ enum Driver {
 /// The running components, by ID.
 pub(crate) type Components = BTreeMap<String, Component>;
 
-/// Invokes components until the application is dropped, or a component reports that it has stopped.
-pub(crate) type TriggerTask = Box<dyn FnOnce(Components) -> BoxFuture<'static, ()> + Send>;
+/// Invokes components until its connection is closed, or a component reports that it has stopped.
+pub(crate) type TriggerTask =
+    Box<dyn FnOnce(Components, connection::Connection) -> BoxFuture<'static, ()> + Send>;
 
 /// What the tasks of triggers are made from.
 pub(crate) struct TriggerContext<'a> {

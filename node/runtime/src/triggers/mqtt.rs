@@ -1,14 +1,13 @@
 //! Spin's MQTT trigger: one subscription for each trigger, whose messages are handled in order.
 
-use super::reconnect;
-use super::{Components, LOG_CONTEXT, TriggerContext, TriggerTask};
+use super::connection::Connection;
+use super::inbox::{Call, Inbox};
+use super::{Components, TriggerContext, TriggerTask};
 use crate::error::ConfigResult;
-use euston_retry::Backoff;
-use euston_sandbox::databases::mqtt::{self, Broker, Filter};
+use euston_databases::mqtt::{self, Broker, Filter, Received};
 use euston_sandbox::databases::{DatabasePools, Error};
-use euston_sandbox::{Component, HandleError, LogLevel, Message, Output};
+use euston_sandbox::{Component, LogLevel, Message};
 use euston_spin::MqttTrigger;
-use std::sync::Arc;
 
 struct Subscriber {
     broker: Broker,
@@ -16,14 +15,15 @@ struct Subscriber {
     filter: Filter,
     component: String,
     pools: DatabasePools,
-    output: Arc<dyn Output>,
 }
 
 pub(super) fn plan(context: &TriggerContext<'_>) -> ConfigResult<Vec<TriggerTask>> {
     let task = |trigger: &MqttTrigger| -> ConfigResult<TriggerTask> {
         let subscriber = Subscriber::new(trigger, context)
             .map_err(|error| format!("MQTT trigger {:?}: {error}", trigger.id))?;
-        Ok(Box::new(|components| Box::pin(subscriber.run(components))))
+        Ok(Box::new(|components, connection| {
+            Box::pin(subscriber.run(components, connection))
+        }))
     };
     context.app.mqtt.iter().map(task).collect()
 }
@@ -49,44 +49,58 @@ impl Subscriber {
             topic,
             component: trigger.component.clone(),
             pools: context.resources.pools(),
-            output: context.resources.output.clone(),
         })
     }
 
-    /// Stays subscribed until the container stops.
-    async fn run(self, components: Components) {
+    async fn run(self, components: Components, connection: Connection) {
         let Some(component) = components.get(&self.component) else {
             return;
         };
-        let mut backoff = reconnect::BACKOFF;
-        while let Err(error) = self.receive(component, &mut backoff).await {
-            reconnect::wait(&mut backoff, "MQTT", &error, &*self.output).await;
-        }
+        let (inbox, handling) = Inbox::new(&connection);
+        let reading = async {
+            connection
+                .maintain("MQTT", || self.receive(component, &connection, &inbox))
+                .await;
+            drop(inbox);
+        };
+        tokio::join!(reading, handling);
     }
 
-    async fn receive(&self, component: &Component, backoff: &mut Backoff) -> Result<(), Error> {
-        let mut messages = self
-            .pools
-            .subscribe_mqtt(&self.broker, &self.filter)
-            .await?;
-        let subscribed = format!("subscribed to the MQTT topic {:?}", self.topic);
-        self.output.log(LogLevel::Info, LOG_CONTEXT, &subscribed);
-        backoff.reset();
+    async fn receive(
+        &self,
+        component: &Component,
+        connection: &Connection,
+        inbox: &Inbox,
+    ) -> Result<(), Error> {
+        let subscribing = self.pools.subscribe_mqtt(&self.broker, &self.filter);
+        let Some(mut messages) = connection
+            .closing
+            .run_until_cancelled(subscribing)
+            .await
+            .transpose()?
+        else {
+            return Ok(());
+        };
+        connection.subscribed(&format!("MQTT topic {:?}", self.topic));
         loop {
-            let mqtt::Message { topic, payload } = messages.next().await?;
-            let call = component.deliver(Message::Mqtt {
-                topic: topic.clone(),
-                payload,
-            });
-            match messages.keep_alive(call).await {
-                Ok(()) => {}
-                Err(HandleError::Stopped) => return Ok(()),
-                Err(error) => {
-                    let id = &self.component;
-                    let message =
-                        format!("component {id:?} failed on a message of topic {topic:?}: {error}");
-                    self.output.log(LogLevel::Error, LOG_CONTEXT, &message);
+            match messages.receive(connection.closing.cancelled()).await? {
+                Received::Message(mqtt::Message { topic, payload }) => {
+                    let (origin, bytes) = (format!("topic {topic:?}"), topic.len() + payload.len());
+                    let call = Call {
+                        id: self.component.clone(),
+                        component: component.clone(),
+                        message: Message::Mqtt { topic, payload },
+                    };
+                    messages
+                        .keep_alive(inbox.push(origin, vec![call], bytes))
+                        .await;
                 }
+                Received::Skipped(topic) => {
+                    let message =
+                        format!("skipped a message of topic {topic:?}: it is larger than 16 MiB");
+                    connection.log(LogLevel::Error, &message);
+                }
+                Received::End => return Ok(()),
             }
         }
     }

@@ -1,20 +1,19 @@
 //! Spin's Redis trigger: one subscription for each server, whose messages are handled in order.
 
-use super::reconnect;
-use super::{Components, LOG_CONTEXT, TriggerContext, TriggerTask};
+use super::connection::Connection;
+use super::inbox::{Call, Inbox};
+use super::{Components, TriggerContext, TriggerTask};
 use crate::error::ConfigResult;
-use euston_retry::Backoff;
+use euston_sandbox::Message;
 use euston_sandbox::databases::{DatabasePools, Error, redis};
-use euston_sandbox::{HandleError, LogLevel, Message, Output};
-use futures::future::join_all;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 struct Subscription {
     /// May contain a password.
     address: String,
     /// Component IDs by channel.
     handlers: BTreeMap<String, Vec<String>>,
+    pools: DatabasePools,
 }
 
 pub(super) fn plan(context: &TriggerContext<'_>) -> ConfigResult<Vec<TriggerTask>> {
@@ -32,63 +31,57 @@ pub(super) fn plan(context: &TriggerContext<'_>) -> ConfigResult<Vec<TriggerTask
             .push(trigger.component.clone());
     }
     let task = |(address, handlers)| -> TriggerTask {
-        let subscription = Subscription { address, handlers };
-        let (pools, output) = (context.resources.pools(), context.resources.output.clone());
-        Box::new(move |components| Box::pin(run(subscription, components, pools, output)))
+        let subscription = Subscription {
+            address,
+            handlers,
+            pools: context.resources.pools(),
+        };
+        Box::new(move |components, connection| Box::pin(subscription.run(components, connection)))
     };
     Ok(servers.into_iter().map(task).collect())
 }
 
-/// Stays subscribed until the container stops.
-async fn run(
-    subscription: Subscription,
-    components: Components,
-    pools: DatabasePools,
-    output: Arc<dyn Output>,
-) {
-    let mut backoff = reconnect::BACKOFF;
-    while let Err(error) = receive(&subscription, &components, &pools, &*output, &mut backoff).await
-    {
-        reconnect::wait(&mut backoff, "Redis", &error, &*output).await;
+impl Subscription {
+    async fn run(self, components: Components, connection: Connection) {
+        let (inbox, handling) = Inbox::new(&connection);
+        let reading = async {
+            connection
+                .maintain("Redis", || self.receive(&components, &connection, &inbox))
+                .await;
+            drop(inbox);
+        };
+        tokio::join!(reading, handling);
     }
-}
 
-async fn receive(
-    subscription: &Subscription,
-    components: &Components,
-    pools: &DatabasePools,
-    output: &dyn Output,
-    backoff: &mut Backoff,
-) -> Result<(), Error> {
-    let channels: Vec<_> = subscription.handlers.keys().cloned().collect();
-    let mut messages = pools.subscribe(&subscription.address, &channels).await?;
-    output.log(
-        LogLevel::Info,
-        LOG_CONTEXT,
-        &format!("subscribed to the Redis channels {channels:?}"),
-    );
-    backoff.reset();
-    loop {
-        let redis::Message { channel, payload } = messages.next().await?;
-        let mut calls = Vec::new();
-        for id in subscription.handlers.get(&channel).into_iter().flatten() {
-            if let Some(component) = components.get(id) {
-                let call = component.deliver(Message::Redis(payload.clone()));
-                calls.push(async move { (id, call.await) });
+    async fn receive(
+        &self,
+        components: &Components,
+        connection: &Connection,
+        inbox: &Inbox,
+    ) -> Result<(), Error> {
+        let (channels, closing) = (
+            Vec::from_iter(self.handlers.keys().cloned()),
+            &connection.closing,
+        );
+        let subscribing = self.pools.subscribe(&self.address, &channels);
+        let Some(mut messages) = closing.run_until_cancelled(subscribing).await.transpose()? else {
+            return Ok(());
+        };
+        connection.subscribed(&format!("Redis channels {channels:?}"));
+        while let Some(message) = closing.run_until_cancelled(messages.next()).await {
+            let redis::Message { channel, payload } = message?;
+            let mut calls = Vec::new();
+            for id in self.handlers.get(&channel).into_iter().flatten() {
+                calls.extend(components.get(id).map(|component| Call {
+                    id: id.clone(),
+                    component: component.clone(),
+                    message: Message::Redis(payload.clone()),
+                }));
             }
+            inbox
+                .push(format!("channel {channel:?}"), calls, payload.len())
+                .await;
         }
-        for (id, result) in join_all(calls).await {
-            match result {
-                Ok(()) => {}
-                Err(HandleError::Stopped) => return Ok(()),
-                Err(error) => output.log(
-                    LogLevel::Error,
-                    LOG_CONTEXT,
-                    &format!(
-                        "component {id:?} failed on a message of channel {channel:?}: {error}"
-                    ),
-                ),
-            }
-        }
+        Ok(())
     }
 }

@@ -27,6 +27,31 @@ const READ_AHEAD_MAX: Duration = Duration::from_secs(1);
 
 type Handled = Result<http::Response<Body>, HandleError>;
 
+/// The extension of a request whose wait must not count: it receives the time at which the handler starts, or `None` while the
+/// request waits. The request timeout begins again at that start.
+#[derive(Debug, Clone)]
+pub struct HandlerStart(pub tokio::sync::watch::Sender<Option<Instant>>);
+
+impl HandlerStart {
+    /// Takes it from a request that is about to wait.
+    pub(super) fn take(request: &mut http::Request<Body>) -> Option<Self> {
+        request
+            .extensions_mut()
+            .remove::<Self>()
+            .inspect(Self::wait)
+    }
+
+    pub(super) fn wait(&self) {
+        self.0.send_replace(None);
+    }
+
+    /// Returns the new deadline.
+    pub(super) fn begin(&self, shared: &Shared) -> Instant {
+        self.0.send_replace(Some(Instant::now()));
+        deadline(shared)
+    }
+}
+
 /// Boxed, so that the request path is compiled in this crate and with its optimisation level.
 #[inline(never)]
 pub(crate) fn handle(

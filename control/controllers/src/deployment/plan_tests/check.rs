@@ -5,7 +5,32 @@ use serde_json::json;
 
 use super::super::{check, status};
 use super::{COMPLETE, World, is};
-use crate::canary::Evidence;
+use crate::canary::{Class, Evidence};
+
+impl check::Observe for World {
+    fn evidence(&self, _: &str) -> [Evidence; 2] {
+        [self.evidence.clone(), Evidence::default()]
+    }
+
+    fn first_calls(&self, set: &str, _: Class, _: std::time::Duration) -> (Counts, Option<String>) {
+        let mut failing = self
+            .sets
+            .iter()
+            .filter(|rs| Self::image_of(rs).contains(self.failing));
+        let failures = if failing.any(|rs| check::name(rs) == set) {
+            3
+        } else {
+            0
+        };
+        (
+            Counts {
+                requests: failures,
+                failures,
+            },
+            None,
+        )
+    }
+}
 
 fn counted(failures: u64) -> Evidence {
     Evidence {
@@ -113,6 +138,36 @@ fn a_second_rollout_replaces_the_canary_and_returns_to_the_checked_revision() {
     world.evidence = counted(100);
     world.settle();
     assert_eq!(image(&world), "v1");
+}
+
+#[test]
+fn a_release_deployed_at_zero_is_judged_by_its_first_traffic() {
+    for (failing, seconds, replicas, expect) in [
+        ("v3", 60, 2, "v1"),
+        ("v3", 60, 0, "v1"),
+        ("v", 60, 2, "v3"),
+        ("v3", 90_000, 2, "v3"),
+    ] {
+        let mut world = World::new(0);
+        annotate(&mut world, "true");
+        // v2 never runs, so it is nothing to return to.
+        for image in ["v1", "v2", "v3"] {
+            world.image(image);
+            world.settle();
+        }
+        world.change(|d| d.spec.replicas = Some(replicas));
+        world.settle();
+        is(world.condition(CONDITION), ("True", "NoTraffic"));
+        (world.failing, world.second) = (failing, world.second + seconds);
+        world.reconcile();
+        assert_eq!(world.set("v3").spec.replicas, Some(replicas));
+        world.settle();
+        assert_eq!(
+            (image(&world), world.set(expect).spec.replicas),
+            (expect, Some(replicas))
+        );
+        assert_eq!(world.condition(CONDITION).1 == "RolledBack", expect == "v1");
+    }
 }
 
 #[test]

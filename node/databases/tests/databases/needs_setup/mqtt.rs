@@ -1,7 +1,7 @@
 //! MQTT publishers and subscriptions, against Mosquitto and its clients.
 
 use crate::common::{ANY, assert_fails, pod};
-use euston_databases::mqtt::{Broker, Filter, QoS};
+use euston_databases::mqtt::{Broker, Filter, QoS, Received};
 use futures::future::join_all;
 use test_support::databases::{PASSWORD, Server};
 
@@ -86,4 +86,24 @@ async fn invalid_settings_and_refusals_name_their_cause() {
     }
     assert_fails(Broker::new("db", "", "secret", 0), "needs a username");
     assert_fails(Filter::new("a/#/b", 0), "invalid topic filter");
+}
+
+#[tokio::test]
+async fn a_subscription_skips_a_huge_message_and_gets_the_brokers_queue_before_it_ends() {
+    let Some(server) = Server::mqtt() else { return };
+    let ((pools, _), broker) = (pod(""), broker(&format!("db:{}", server.port)));
+    let huge = tempfile::NamedTempFile::new().unwrap();
+    huge.as_file().set_len(17 << 20).unwrap();
+    let readable = std::os::unix::fs::PermissionsExt::from_mode(0o644);
+    huge.as_file().set_permissions(readable).unwrap();
+    server.mosquitto("pub", &format!("-t a -q 1 -r -f {}", huge.path().display()));
+    let filter = Filter::new("a", 1).unwrap();
+    let mut messages = pools.subscribe_mqtt(&broker, &filter).await.unwrap();
+    server.mosquitto("pub", "-t a -q 1 -m oat --repeat 100");
+    let mut next = async || messages.receive(async {}).await.unwrap();
+    assert_eq!(next().await, Received::Skipped("a".into()));
+    for _ in 0..100 {
+        assert!(matches!(next().await, Received::Message(one) if one.payload == b"oat"));
+    }
+    assert_eq!(next().await, Received::End);
 }

@@ -14,6 +14,7 @@ use crate::error::HandleError;
 use crate::http::body::{Body, full};
 use crate::http::buffer::{BODY_BYTES_MAX, Buffer, BufferError};
 use crate::http::gate::{Fresh, Origin, RETRY_AFTER};
+use crate::http::serve::HandlerStart;
 use crate::limits::MemoryAccounts;
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, SET_COOKIE};
@@ -28,15 +29,17 @@ use wasmtime_wasi_http::DEFAULT_FORBIDDEN_HEADERS;
 pub(crate) async fn handle(
     shared: &Arc<Shared>,
     token: TaskTrackerToken,
-    request: Request<Body>,
+    mut request: Request<Body>,
     origin: Origin,
     deadline: Instant,
 ) -> Result<Response<Body>, HandleError> {
+    let observer = HandlerStart::take(&mut request);
     let Fresh {
         permits,
         start,
         ticket,
     } = shared.gate.fresh(shared, origin, deadline).await?;
+    let deadline = observer.map_or(deadline, |one| one.begin(shared));
     shared.requests.fetch_add(1, Ordering::Relaxed);
     let (mut sender, result) = tokio::sync::oneshot::channel();
     let shared = Arc::clone(shared);

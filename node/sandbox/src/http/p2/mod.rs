@@ -13,7 +13,7 @@ use crate::cpu::task::{Attached, in_box, watchdog};
 use crate::error::HandleError;
 use crate::http::body::Body;
 use crate::http::gate::{Entered, Origin};
-use crate::http::serve::{broken_off, refused, with_authority};
+use crate::http::serve::{HandlerStart, broken_off, refused, with_authority};
 use crate::image::Http;
 use crate::pool::{Counted, SlotPermit};
 use crate::state::{Guest, Limited};
@@ -58,11 +58,13 @@ pub(crate) async fn handle(
     origin: Origin,
     deadline: Instant,
 ) -> Result<http::Response<Body>, HandleError> {
-    let request = with_authority(request)?;
+    let mut request = with_authority(request)?;
+    let observer = HandlerStart::take(&mut request);
     let admitted = shared
         .unless_killed(pin!(admit(shared, origin, deadline)))
         .await;
     let (mut entered, start, placement) = admitted.ok_or(HandleError::Stopped)??;
+    let deadline = observer.map_or(deadline, |one| one.begin(shared));
     shared.requests.fetch_add(1, Ordering::Relaxed);
 
     let (head_sender, mut head) = oneshot::channel::<Head>();

@@ -22,7 +22,7 @@ use crate::cpu::StartPermit;
 use crate::error::HandleError;
 use crate::http::body::Body;
 use crate::http::gate::Origin;
-use crate::http::serve::with_url;
+use crate::http::serve::{HandlerStart, with_url};
 use crate::state::Guest;
 use open_requests::InFlightRequest;
 use sandbox::Resources;
@@ -57,7 +57,8 @@ pub(crate) async fn handle(
     origin: Origin,
     deadline: Instant,
 ) -> Result<http::Response<Body>, HandleError> {
-    let request = with_url(request)?;
+    let mut request = with_url(request)?;
+    let observer = HandlerStart::take(&mut request);
     let gate = &shared.gate;
     let entered = shared
         .unless_killed(std::pin::pin!(gate.enter(shared, origin, deadline)))
@@ -71,9 +72,15 @@ pub(crate) async fn handle(
         pending,
         start,
     });
+    let begin = |job: &mut Job| {
+        if let Some(observer) = &observer {
+            job.pending.deadline = observer.begin(shared);
+        }
+    };
     let mut waits_since = None;
     let (room, ticket) = loop {
         if let Some(slot) = shared.warm.pop() {
+            begin(&mut job);
             job = match hand_over(shared, &slot, job) {
                 Err(job) => job,
                 Ok(()) => {
@@ -96,6 +103,7 @@ pub(crate) async fn handle(
             };
             continue;
         }
+        observer.iter().for_each(HandlerStart::wait);
         // While it waits for memory or a slot, a running sandbox may get room.
         let admitted = shared.unless_killed(async {
             tokio::select! {
@@ -108,6 +116,7 @@ pub(crate) async fn handle(
             break admitted?;
         }
     };
+    begin(&mut job);
     sandbox::start(shared, pre, job, Resources { room, ticket });
     response.await.unwrap_or(Err(HandleError::Stopped))
 }

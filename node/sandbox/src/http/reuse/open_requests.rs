@@ -18,7 +18,7 @@ pub(crate) struct InFlightRequest {
     id: u64,
     /// `None` once the caller has a result or has gone away.
     head: Option<Head>,
-    deadline: Instant,
+    pub(super) deadline: Instant,
     is_late: bool,
     held: Held,
 }

@@ -1,0 +1,179 @@
+//! Sequences of releases. One write is applied at a time, so every step is also one of a new leader.
+
+use euston_api::release::{Declaration, Kind};
+use euston_knative::eventing::{DRAINING, HELD, OUTGOING, REPLACES};
+use serde_json::{Value, json};
+
+use super::plan::{Live, plan};
+
+/// From words of the form `NAME:TYPE:PATH`.
+fn release(text: &str) -> Vec<Declaration> {
+    let declare = |word: &str| {
+        let parts = Vec::from_iter(word.split(':'));
+        let spec = json!({"broker": "default", "filter": {"attributes": {"type": parts[1]}}});
+        serde_json::from_value(
+            json!({"kind": "Trigger", "name": parts[0], "path": parts[2], "spec": spec}),
+        )
+        .unwrap()
+    };
+    text.split_whitespace().map(declare).collect()
+}
+
+fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
+    object
+        .pointer(pointer)
+        .and_then(Value::as_str)
+        .unwrap_or_default()
+}
+
+fn annotation<'a>(object: &'a Value, key: &str) -> &'a str {
+    object["metadata"]["annotations"][key]
+        .as_str()
+        .unwrap_or_default()
+}
+
+const NAME: &str = "/metadata/name";
+const TYPE: &str = "/spec/filter/attributes/type";
+
+#[derive(Default)]
+struct World(Vec<Value>);
+
+impl World {
+    /// How many Triggers store an event.
+    fn copies(&self, type_: &str) -> usize {
+        let matching = Vec::from_iter(
+            self.0
+                .iter()
+                .filter(|one| text(one, TYPE) == type_ && annotation(one, DRAINING).is_empty()),
+        );
+        let is_matching = |name: &str| matching.iter().any(|one| text(one, NAME) == name);
+        matching
+            .iter()
+            .filter(|one| !annotation(one, REPLACES).split(',').any(is_matching))
+            .count()
+    }
+
+    /// Returns the Triggers. Events of the types `kept` must be stored after every write.
+    fn settle(&mut self, wanted: &str, is_rolled_out: bool, kept: &[&str]) -> String {
+        for _ in 0..30 {
+            let live = Vec::from_iter(
+                self.0
+                    .iter()
+                    .map(|one| Live::new(Kind::Trigger, one.clone())),
+            );
+            let Some((_, object)) = plan("shop", &release(wanted), is_rolled_out, &live)
+                .into_iter()
+                .next()
+            else {
+                return Vec::from_iter(self.0.iter().map(describe)).join(" ");
+            };
+            self.0.retain(|one| text(one, NAME) != text(&object, NAME));
+            self.0.push(object);
+            self.0.sort_by_key(|one| text(one, NAME).to_owned());
+            assert!(
+                kept.iter().all(|type_| self.copies(type_) > 0),
+                "{wanted}: {:?}",
+                self.0
+            );
+        }
+        panic!("{wanted} does not settle: {:?}", self.0)
+    }
+}
+
+fn describe(object: &Value) -> String {
+    let flags = [DRAINING, HELD, OUTGOING]
+        .into_iter()
+        .filter(|flag| annotation(object, flag) == "true");
+    let flags = String::from_iter(flags.map(|flag| flag.replace("euston.dev/", "+")));
+    [NAME, TYPE, "/spec/subscriber/uri"]
+        .map(|pointer| text(object, pointer))
+        .join(":")
+        + &flags
+}
+
+#[test]
+fn subscriptions_change_when_the_rollout_succeeds_and_return_when_it_fails() {
+    for (new, during, succeeded, failed) in [
+        ("a:x:/2", "a:x:/1", "a:x:/2", "a:x:/1"),
+        ("", "a:x:/1+outgoing", "a:x:/1+draining", "a:x:/1"),
+        (
+            "b:x:/1",
+            "a:x:/1 b:x:/1+held",
+            "a:x:/1+draining b:x:/1",
+            "a:x:/1 b:x:/1+draining+held",
+        ),
+        (
+            "b:x:/2",
+            "a:x:/1+outgoing b:x:/2+held",
+            "a:x:/2+draining b:x:/2",
+            "a:x:/1 b:x:/2+draining+held",
+        ),
+        (
+            "a:y:/1",
+            "a:x:/1+outgoing a.next:y:/1+held",
+            "a:y:/1 a.next:y:/1+draining",
+            "a:x:/1 a.next:y:/1+draining+held",
+        ),
+    ] {
+        for (last, expect) in [(new, succeeded), ("a:x:/1", failed)] {
+            let mut world = World::default();
+            world.settle("a:x:/1", true, &[]);
+            assert_eq!(world.settle(new, false, &["x"]), during);
+            assert_eq!(world.settle(last, true, &[]), expect);
+        }
+    }
+}
+
+#[test]
+fn no_sequence_of_releases_leaves_a_gap_or_two_copies() {
+    let all = ["", "a:x:/", "a:y:/", "b:x:/", "a:x:/ b:y:/", "a:y:/ b:x:/"];
+    let types =
+        |release: &str| Vec::from_iter(["x", "y"].into_iter().filter(|one| release.contains(one)));
+    for number in 0..12_usize.pow(3) {
+        let (mut world, mut serving) = (World::default(), "");
+        for step in [number % 12, number / 12 % 12, number / 144] {
+            let wanted = all[step / 2];
+            world.settle(wanted, false, &types(serving));
+            if step % 2 == 0 {
+                world.settle(wanted, true, &types(wanted));
+                serving = wanted;
+            }
+            for type_ in ["x", "y"] {
+                let is_taken = serving.contains(type_) || wanted.contains(type_);
+                assert_eq!(
+                    world.copies(type_),
+                    usize::from(is_taken),
+                    "{number}: {:?}",
+                    world.0
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_trigger_drains_only_after_the_dispatcher_has_its_successor() {
+    let mut world = World::default();
+    world.settle("a:x:/", true, &[]);
+    let during = world.settle("b:x:/", false, &[]);
+    world.0[1]["metadata"]["generation"] = json!(1);
+    assert_eq!(world.settle("b:x:/", true, &[]), during);
+}
+
+#[test]
+fn a_release_keeps_what_others_set_and_can_subscribe_only_itself() {
+    let sink = json!({"deadLetterSink": {"uri": "http://sink"}});
+    let mut object = json!({"metadata": {"annotations": {"euston.dev/paused": "true"}}, "spec": {"delivery": sink}});
+    object["spec"]["delivery"]["retry"] = json!(3);
+    let mut declared = release("a:x://other").remove(0);
+    declared.spec["delivery"]["deadLetterSink"]["uri"] = json!("http://other");
+    declared.write("shop", &mut object);
+    assert_eq!(
+        (
+            &object["spec"]["delivery"],
+            annotation(&object, "euston.dev/paused")
+        ),
+        (&sink, "true")
+    );
+    assert!(!object["spec"].to_string().contains("other"));
+}

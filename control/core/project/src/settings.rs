@@ -1,0 +1,113 @@
+//! All keys of `euston.toml`. New ones go here, because [`File`] cannot grow.
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::events::Events;
+use crate::file::File;
+use crate::reader::{self, Invalid, Reader};
+use crate::values;
+
+/// The annotations that the keys of subscriptions or schedules set, by the name of each.
+pub(crate) type Annotations = BTreeMap<String, BTreeMap<String, String>>;
+
+/// The content of `euston.toml`.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+#[allow(missing_docs)] // docs/reference/euston-toml.md describes each key
+pub struct Settings {
+    pub base: File,
+    /// Labels of databases, and their directories.
+    pub migrations: Vec<(String, PathBuf)>,
+    pub protect_event_paths: bool,
+    pub requests_at_once: Option<u32>,
+    pub grace_period: Option<Duration>,
+    pub subjects: Vec<String>,
+    pub consumer_group: Option<String>,
+    /// The annotations of each subscription's Trigger, by the subscription's name.
+    pub subscription_annotations: Annotations,
+    /// The same for schedules.
+    pub schedule_annotations: Annotations,
+}
+
+impl Deref for Settings {
+    type Target = File;
+
+    fn deref(&self) -> &File {
+        &self.base
+    }
+}
+
+impl Settings {
+    /// Parses a document.
+    ///
+    /// # Errors
+    /// If it is not TOML, a key is unknown, a value is invalid, or keys contradict each other.
+    pub fn parse(text: &str) -> Result<Self, Invalid> {
+        let root = reader::parse(text)?;
+        let mut keys = Reader::new(text, &root);
+        let mut base = File::read(&mut keys)?;
+        let (mut subscription_annotations, mut schedule_annotations) = Default::default();
+        base.events = Events::read(
+            &mut keys,
+            &mut subscription_annotations,
+            &mut schedule_annotations,
+        )?;
+        let settings = Self {
+            base,
+            migrations: migrations(&mut keys)?,
+            protect_event_paths: keys.boolean("protect-event-paths")?,
+            requests_at_once: keys.number("limits.requests-at-once", 1..=1_000_000)?,
+            grace_period: keys.string("limits.grace-period", values::request_timeout)?,
+            subjects: keys.list("messaging.subscriptions", word)?,
+            consumer_group: keys.string("messaging.consumer-group", word)?,
+            subscription_annotations,
+            schedule_annotations,
+        };
+        keys.reject_unknown()?;
+        settings.base.check_combinations(&mut keys)?;
+        keys.require(
+            "stores.migrations",
+            !settings.local_data,
+            "cannot be combined with `local-data`",
+        )?;
+        let has_subjects = !settings.subjects.is_empty();
+        keys.require(
+            "messaging.consumer-group",
+            has_subjects,
+            "requires `subscriptions`",
+        )?;
+        Ok(settings)
+    }
+}
+
+impl File {
+    /// Parses a document, and returns its [`Settings::base`].
+    ///
+    /// # Errors
+    /// As [`Settings::parse`].
+    pub fn parse(text: &str) -> Result<Self, Invalid> {
+        Settings::parse(text).map(|settings| settings.base)
+    }
+}
+
+/// A directory for the default database, or a table of them by label.
+fn migrations(keys: &mut Reader) -> Result<Vec<(String, PathBuf)>, Invalid> {
+    const KEY: &str = "stores.migrations";
+    if keys.is_table(KEY)? {
+        return keys.entries(KEY, |label, dir| Ok((label.to_owned(), values::path(dir)?)));
+    }
+    let dir = keys.string(KEY, values::path)?;
+    Ok(Vec::from_iter(
+        dir.map(|dir| (values::DEFAULT_LABEL.to_owned(), dir)),
+    ))
+}
+
+fn word(text: &str) -> Result<String, String> {
+    match text.contains(|c: char| c == ',' || c.is_whitespace()) {
+        true => Err("expected a name without commas or spaces".to_owned()),
+        false => values::nonempty(text),
+    }
+}
