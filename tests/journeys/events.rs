@@ -73,6 +73,9 @@ async fn events_are_sent_and_dead_letters_are_listed_replayed_and_deleted() {
     for (line, error) in [
         (large.as_str(), "262144"),
         ("send --type order --broker other", "Broker default/other"),
+        ("send --type order --delay 8d", "retention time"),
+        ("pause other", "not found"),
+        ("purge other", "does not exist"),
         ("tail --broker other", "Broker default/other"),
         (
             "dead-letters replay pingsource/orders",
@@ -81,5 +84,14 @@ async fn events_are_sent_and_dead_letters_are_listed_replayed_and_deleted() {
     ] {
         expect(&config, line, false, error);
     }
-    assert_eq!(sink.ids(), ["a", "b", "c", "a"]);
+
+    expect(&config, "pause orders", true, "Paused the Trigger");
+    for flags in ["--id waiting", "--id delayed --delay 7d"] {
+        expect(&config, &format!("send --type order {flags}"), true, "Sent");
+    }
+    expect(&config, "purge orders", true, "Deleted 2 events.");
+    expect(&config, "send --type order --id d --delay 1s", true, "Sent");
+    expect(&config, "resume orders", true, "Resumed the Trigger");
+    sink.wait_for_id("d").await;
+    assert_eq!(sink.ids(), ["a", "b", "c", "a", "d"]);
 }

@@ -5,12 +5,15 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
 use euston_backup::volume_transfer::Chunks;
-use euston_event_service::protocol::{KEEP_ALIVE, TailLine, dead_letters_path, events_path};
+use euston_event_service::protocol::{
+    KEEP_ALIVE, TailLine, backlog_path, dead_letters_path, events_path, resource,
+};
 use euston_events::Event;
 use euston_events::config::{Name, SubscriptionKey};
 use euston_management::Reply;
 use futures::{StreamExt, TryStreamExt};
-use http::{HeaderMap, Method, Request, StatusCode};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -65,7 +68,44 @@ pub(super) async fn remove(
     };
     let query = limit.map_or(String::new(), |limit| format!("?limit={limit}"));
     let path = format!("{}{suffix}{query}", dead_letters_path(key));
-    let reply = json(exchange(client, method, &path, Default::default()).await?).await;
+    count(client, method, &path).await
+}
+
+/// Deletes a backlog, and returns the number of its events.
+pub(super) async fn purge(client: &kube::Client, key: &SubscriptionKey) -> anyhow::Result<u64> {
+    count(client, Method::DELETE, &backlog_path(key)).await
+}
+
+/// Returns a Trigger or PingSource, after applying a merge patch if there is one.
+pub(super) async fn object(
+    client: &kube::Client,
+    key: &SubscriptionKey,
+    patch: Option<Value>,
+) -> anyhow::Result<Value> {
+    let ((group, resource), Name { namespace, name }) = (resource(key.kind), &key.name);
+    let path = format!("/apis/{group}/v1/namespaces/{namespace}/{resource}/{name}");
+    let Some(patch) = patch else {
+        return json(exchange(client, Method::GET, &path, Default::default()).await?).await;
+    };
+    let headers = HeaderMap::from_iter([(
+        CONTENT_TYPE,
+        HeaderValue::from_static("application/merge-patch+json"),
+    )]);
+    let path = format!("{path}?fieldManager=euston-event");
+    json(
+        exchange(
+            client,
+            Method::PATCH,
+            &path,
+            (headers, patch.to_string().into()),
+        )
+        .await?,
+    )
+    .await
+}
+
+async fn count(client: &kube::Client, method: Method, path: &str) -> anyhow::Result<u64> {
+    let reply = json(exchange(client, method, path, Default::default()).await?).await;
     match reply
         .context("the connection was lost, and the server may still complete the operation")?
     {

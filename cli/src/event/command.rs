@@ -10,15 +10,17 @@ use clap::{Args, Subcommand, value_parser};
 use euston_api::names::{dns1123_label, dns1123_subdomain};
 use euston_event_service::protocol::{LIST_MAX, TailLine};
 use euston_events::config::{Kind, Name, SubscriptionKey};
-use euston_events::{EVENT_BYTES_MAX, Event};
+use euston_events::{DELAY_ATTRIBUTE, EVENT_BYTES_MAX, Event};
+use euston_machine::text_file;
 use http::StatusCode;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
+use super::backlog;
 use super::client::{self, Refused, Tail};
 use crate::global::Global;
 use crate::output::{Format, printable};
-use crate::{cluster, output};
+use crate::{cluster, output, parse};
 
 /// How long `tail` tries to continue after its stream has ended.
 const RECONNECT_MAX: Duration = Duration::from_secs(60);
@@ -45,9 +47,22 @@ enum EventCommand {
         #[arg(long, default_value = "default", value_parser = object_name)]
         broker: String,
     },
+    /// Stop deliveries. A Trigger still collects events, and a PingSource skips its times
+    Pause(Target),
+    /// Continue deliveries after a pause
+    Resume(Target),
+    /// Permanently delete the events that are not delivered yet, including delayed ones
+    Purge(Target),
     /// List, replay and delete the events that could not be delivered
     #[command(subcommand)]
     DeadLetters(DeadLetterCommand),
+}
+
+#[derive(Args, Debug, Clone)]
+struct Target {
+    /// A Trigger, or pingsource/NAME
+    #[arg(value_name = "TRIGGER", value_parser = subscription)]
+    of: (Kind, String),
 }
 
 #[derive(Args, Debug, Clone)]
@@ -76,6 +91,9 @@ struct SendArgs {
     /// The data's media type [default: JSON, text or binary, as detected]
     #[arg(long, value_name = "TYPE", requires = "data")]
     content_type: Option<String>,
+    /// Deliver it after this time, as in 30s or 2d; at most the Broker's retention time
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    delay: Option<Duration>,
 }
 
 #[derive(Subcommand, Debug, Clone)]
@@ -132,7 +150,18 @@ pub(crate) async fn run(args: EventArgs, global: &Global) -> anyhow::Result<()> 
     let namespace = (args.namespace).unwrap_or_else(|| client.default_namespace().to_owned());
     let is_valid = dns1123_label(&namespace).is_empty();
     ensure!(is_valid, "{namespace:?} is not a valid name of a namespace");
+    let key = |Target { of: (kind, name) }| SubscriptionKey {
+        kind,
+        name: Name::new(&namespace, &name),
+    };
     match args.command {
+        EventCommand::Pause(of) => {
+            backlog::set_paused(&client, &key(of), true, global.output).await
+        }
+        EventCommand::Resume(of) => {
+            backlog::set_paused(&client, &key(of), false, global.output).await
+        }
+        EventCommand::Purge(of) => backlog::purge(&client, &key(of), global.output).await,
         EventCommand::Send(args) => {
             let data = args.data.as_deref().map(read_data).transpose()?;
             let (broker, event) = (Name::new(&namespace, &args.broker), event(&args, data)?);
@@ -175,13 +204,31 @@ fn read_data(argument: &str) -> anyhow::Result<Vec<u8>> {
     }
 }
 
+/// Decodes text with a byte order mark. Data of a given type keeps its bytes, except for JSON, which must be plain UTF-8.
+fn decode_marked(data: &[u8], content_type: Option<&str>) -> Option<String> {
+    let is_json = |type_: &str| {
+        let media_type = type_.split(';').next().unwrap_or_default();
+        media_type.trim().to_ascii_lowercase().ends_with("json")
+    };
+    let is_marked = matches!(
+        data,
+        [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..]
+    );
+    (is_marked && content_type.is_none_or(is_json)).then(|| text_file::decode(data).ok())?
+}
+
 fn event(args: &SendArgs, data: Option<Vec<u8>>) -> anyhow::Result<Event> {
     let id = (args.id.clone()).unwrap_or_else(|| uuid::Uuid::new_v4().to_string());
     let mut event = Event::new(&id, &args.source, &args.type_);
     if let Some(subject) = &args.subject {
         event.set("subject", subject);
     }
+    if let Some(delay) = args.delay {
+        event.set(DELAY_ATTRIBUTE, delay.as_secs().to_string());
+    }
     if let Some(data) = data {
+        let data =
+            decode_marked(&data, args.content_type.as_deref()).map_or(data, String::into_bytes);
         let detected = match std::str::from_utf8(&data) {
             Ok(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => "application/json",
             Ok(_) => "text/plain; charset=utf-8",
@@ -342,6 +389,18 @@ mod tests {
             let event = build(flags, data).unwrap();
             assert_eq!(event.get("datacontenttype"), Some(expected));
             assert_eq!(event.data, data);
+        }
+    }
+
+    #[test]
+    fn text_with_a_byte_order_mark_is_decoded_unless_it_has_another_type() {
+        for data in [&b"\xef\xbb\xbf{}"[..], b"\xff\xfe{\0}\0", b"\xfe\xff\0{\0}"] {
+            for flags in ["", "--content-type application/json"] {
+                let event = build(flags, data).unwrap();
+                assert_eq!(event.get("datacontenttype"), Some("application/json"));
+                assert_eq!(event.data, "{}");
+            }
+            assert_eq!(build("--content-type text/csv", data).unwrap().data, data);
         }
     }
 

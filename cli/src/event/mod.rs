@@ -1,5 +1,6 @@
-//! `euston event`: the [`command`] and its [`client`].
+//! `euston event`: the [`command`], its subcommands for a [`backlog`], and its [`client`].
 
+mod backlog;
 mod client;
 mod command;
 

@@ -7,15 +7,19 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use euston_data_log::{EventFiles, Service};
-use euston_events::config::{Broker, Dispatch, Name, Status, Subscription, SubscriptionKey};
-use euston_events::link::{self, DispatcherFrame, FromNode, NodeFrame, Outbox, Published, ToNode};
+use euston_events::config::{
+    Broker, Controls, Dispatch, Name, Progress, Status, Subscription, SubscriptionKey,
+};
+use euston_events::link::{
+    self, DispatcherFrame, DispatcherMessage, NodeFrame, NodeMessage, Outbox, Published, ToNode,
+};
 use euston_events::{Event, Refusal, RefusalKind};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, broadcast, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::engine::{self, Disposal, Engine, Output, Producer, ReadId, Settings};
+use crate::engine::{self, Config, Disposal, Engine, Output, Producer, ReadId, Settings};
 use crate::policy::millis;
 use crate::records::{Entry, Part};
 use crate::subjects::Subjects;
@@ -114,9 +118,11 @@ impl State {
             match output {
                 Output::Respond(waiter, result) => waiter.respond(result),
                 Output::Read(id, parts) => self.reads.push((id, parts)),
-                Output::Deliver(link, deliver) => {
+                Output::Deliver(link, deliver, role) => {
                     let namespace = deliver.namespace.clone();
-                    let (id, frame) = (deliver.id, ToNode::from(DispatcherFrame::Deliver(deliver)));
+                    let (id, mut frame) = (deliver.id, DispatcherMessage::default());
+                    frame.frame = Some(DispatcherFrame::Deliver(deliver));
+                    frame.set_role(role);
                     if !self
                         .links
                         .get(&link)
@@ -186,7 +192,8 @@ impl Shared {
         result
     }
 
-    fn receive(&self, (link, node): (u64, &str), outbox: &Arc<Outbox>, frame: NodeFrame) {
+    fn receive(&self, (link, node): (u64, &str), outbox: &Arc<Outbox>, message: NodeMessage) {
+        let Some(frame) = message.frame else { return };
         self.update(|state| match (frame, &mut state.engine) {
             (NodeFrame::Publish(publish), engine) => {
                 let broker = Name {
@@ -203,7 +210,9 @@ impl Shared {
                     None => waiter.respond(Err(state.refusal(if_no_broker(&broker)))),
                 }
             }
-            (NodeFrame::Delivered(result), Some(engine)) => engine.delivered(link, result),
+            (NodeFrame::Delivered(result), Some(engine)) => {
+                engine.delivered(link, result, message.retry_after_millis)
+            }
             (NodeFrame::Delivered(_), None) => {}
             (NodeFrame::Messaging(frame), _) => {
                 let (links, namespace) = (&state.links, frame.namespace.clone());
@@ -247,6 +256,17 @@ impl Dispatcher {
         node: &str,
         wire: impl AsyncRead + AsyncWrite + Send,
     ) -> io::Result<()> {
+        self.serve_replaceable_link(node, wire, &Notify::new())
+            .await
+    }
+
+    /// As [`Self::serve_link`]. Notifies `replaced` when the node has a new process, which needs a further link.
+    pub async fn serve_replaceable_link(
+        &self,
+        node: &str,
+        wire: impl AsyncRead + AsyncWrite + Send,
+        replaced: &Notify,
+    ) -> io::Result<()> {
         let outbox = Arc::new(Outbox::default());
         let link = self.0.update(|state| {
             state.last_link += 1;
@@ -260,10 +280,17 @@ impl Dispatcher {
             link
         });
         let _registration = Registration(&self.0, link);
-        link::exchange(wire, &outbox, |received: FromNode| {
-            if let Some(frame) = received.frame {
-                self.0.receive((link, node), &outbox, frame);
+        link::exchange(wire, &outbox, |received: NodeMessage| {
+            if received.is_replaced {
+                self.0.update(|state| {
+                    state.subjects.remove_link(link);
+                    if let Some(engine) = &mut state.engine {
+                        engine.retire_link(link);
+                    }
+                });
+                replaced.notify_one();
             }
+            self.0.receive((link, node), &outbox, received);
         })
         .await
     }
@@ -361,6 +388,12 @@ impl Dispatcher {
         self.dispose(key, Disposal::Delete, limit).await
     }
 
+    /// Deletes the events that are not delivered yet, and returns their number. Dead letters stay.
+    pub async fn purge_backlog(&self, key: &SubscriptionKey) -> Result<u64, Refusal> {
+        let purge = |engine: &mut Engine<Waiter>, waiter| engine.purge(key, waiter);
+        self.request(if_unknown(key), REQUEST_TIMEOUT, purge).await
+    }
+
     async fn dispose(
         &self,
         key: &SubscriptionKey,
@@ -372,6 +405,19 @@ impl Dispatcher {
         };
         self.request(if_unknown(key), DISPOSAL_TIMEOUT, dispose)
             .await
+    }
+
+    fn set_config(&self, key: &SubscriptionKey, config: Option<Config>) {
+        let new = config.map(Arc::new);
+        self.configure(|state| {
+            let old = match new.clone() {
+                Some(new) => state.settings.subscriptions.insert(key.clone(), new),
+                None => state.settings.subscriptions.remove(key),
+            };
+            if let Some(engine) = state.engine.as_mut().filter(|_| old != new) {
+                engine.set_subscription(key, new);
+            }
+        });
     }
 
     fn configure(&self, change: impl FnOnce(&mut State)) {
@@ -402,16 +448,22 @@ impl Dispatch for Dispatcher {
     }
 
     fn set_subscription(&self, key: &SubscriptionKey, subscription: Option<Subscription>) {
-        let new = subscription.map(Arc::new);
-        self.configure(|state| {
-            let old = match new.clone() {
-                Some(new) => state.settings.subscriptions.insert(key.clone(), new),
-                None => state.settings.subscriptions.remove(key),
-            };
-            if let Some(engine) = state.engine.as_mut().filter(|_| old != new) {
-                engine.set_subscription(key, new);
-            }
-        });
+        self.set_config(key, subscription.map(Config::from));
+    }
+
+    fn set_with_controls(
+        &self,
+        key: &SubscriptionKey,
+        subscription: Subscription,
+        controls: Controls,
+    ) {
+        self.set_config(
+            key,
+            Some(Config {
+                subscription,
+                controls,
+            }),
+        );
     }
 
     fn set_quota(&self, namespace: &str, bytes_max: Option<u64>) {
@@ -440,7 +492,11 @@ impl Dispatch for Dispatcher {
     }
 
     fn status(&self, key: &SubscriptionKey) -> Option<Status> {
-        self.0.state.lock().engine.as_ref()?.status(key)
+        Some(self.progress(key)?.status)
+    }
+
+    fn progress(&self, key: &SubscriptionKey) -> Option<Progress> {
+        self.0.state.lock().engine.as_ref()?.progress(key)
     }
 
     async fn changed(&self) -> Vec<SubscriptionKey> {

@@ -8,12 +8,15 @@
 //! | `run`, `metrics` | The task that loads, writes and reads the data log; metrics |
 //! | `dispatcher` | The handle, for controllers, links and users |
 //! | `engine`, `subjects` | All decisions about events, without I/O or a clock; the routing of `wasmcloud:messaging` |
-//! | `queue`, `policy` | A durable queue whose events complete in any order; retries and congestion control |
+//! | `delays`, `pace` | Events that wait on disk for their time; congestion control |
+//! | `queue`, `policy` | A durable queue whose events complete in any order; retries |
 //! | `records` | The stored format |
 
+mod delays;
 mod dispatcher;
 mod engine;
 mod metrics;
+mod pace;
 mod policy;
 mod queue;
 mod records;

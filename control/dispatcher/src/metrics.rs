@@ -84,7 +84,7 @@ fn collect(engine: &Engine<Waiter>, now: u64) -> prometheus::Result<Registry> {
             .oldest()
             .map_or(0, |since| now.saturating_sub(since));
         let values = [
-            backlog.events.count() as f64,
+            backlog.count() as f64,
             backlog.bytes() as f64,
             age as f64 / 1000.0,
             backlog.dead_letters.count() as f64,

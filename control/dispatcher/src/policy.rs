@@ -1,16 +1,17 @@
-//! Retries and congestion control. Times are milliseconds.
+//! Retries. Times are milliseconds.
 
 use std::time::Duration;
 
 use euston_events::config::DeliveryPolicy;
 use euston_retry::exponential;
+use rand::Rng;
 
-/// Events of a subscription that are in flight or wait for a retry. Later ones wait for these.
-pub(crate) const TAKEN_MAX: usize = 1000;
-const WINDOW_MIN: usize = 8;
-const WINDOW_INITIAL: usize = 16;
-/// A delivery that takes this much longer than twice the fastest one has waited in a queue.
-const QUEUEING: u64 = 1000;
+/// Events of a subscription that its record lists: those in flight, and some that wait.
+pub(crate) const TAKEN_MAX: usize = 2048;
+/// The delay of an event after its first 429, and the longest that doubling leads to.
+const REFUSAL_DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// The longest `Retry-After` that is honoured.
+pub(crate) const RETRY_AFTER_MAX: u64 = 24 * 3_600_000;
 /// The longest delay that doubling leads to.
 const BACKOFF_MAX: Duration = Duration::from_secs(3600);
 
@@ -45,42 +46,15 @@ pub(crate) fn backoff(policy: &DeliveryPolicy, attempts: u32) -> Option<u64> {
     (attempts <= policy.retries).then_some(millis(delay))
 }
 
-/// How many deliveries a subscription may have in flight. It grows until requests queue or fail, so that a backlog waits
-/// here, where it has no timeout.
-pub(crate) struct Window {
-    pub(crate) size: usize,
-    fastest: u64,
+/// The delay after an event has got this many responses with status 429.
+pub(crate) fn refusal_delay(refusals: u32) -> u64 {
+    let (first, max) = REFUSAL_DELAYS;
+    millis(exponential(first, max, refusals.saturating_sub(1)))
 }
 
-impl Default for Window {
-    fn default() -> Self {
-        Self {
-            size: WINDOW_INITIAL,
-            fastest: u64::MAX,
-        }
-    }
-}
-
-impl Window {
-    pub(crate) fn on_success(&mut self, took: u64, in_flight: usize, timeout: u64) {
-        self.fastest = self.fastest.min(took);
-        let queueing = QUEUEING.min(timeout / 4);
-        let limit = (2 * self.fastest).min(self.fastest.midpoint(timeout)) + queueing;
-        if took > limit {
-            self.size = (self.size - 1).max(WINDOW_MIN);
-        } else if 2 * in_flight >= self.size {
-            self.size = (self.size + 1).min(TAKEN_MAX);
-        }
-    }
-
-    pub(crate) fn on_failure(&mut self) {
-        self.size = (self.size / 2).max(WINDOW_MIN);
-    }
-
-    /// How much of the backlog to keep in memory.
-    pub(crate) fn buffer_bytes(&self) -> u64 {
-        (self.size as u64 * 2048).min(512 << 10)
-    }
+/// Adds up to a fifth, so that events that failed together are not retried together.
+pub(crate) fn with_jitter(delay: u64, random: &mut impl Rng) -> u64 {
+    delay.saturating_add(random.random_range(0..=delay / 5))
 }
 
 #[cfg(test)]
@@ -115,18 +89,5 @@ mod tests {
         assert_eq!(backoff(&policy, 500), Some(3_600_000));
         (policy.is_exponential, policy.retries) = (false, 2);
         assert_eq!(delays(&policy), [Some(200), Some(200), None, None]);
-    }
-
-    #[test]
-    fn the_window_grows_until_requests_queue_or_fail() {
-        let mut window = Window::default();
-        window.on_success(5000, 1, 60_000);
-        assert_eq!(window.size, WINDOW_INITIAL, "it was not used");
-        (0..2000).for_each(|_| window.on_success(5000, window.size, 60_000));
-        assert_eq!(window.size, TAKEN_MAX);
-        window.on_failure();
-        assert_eq!(window.size, TAKEN_MAX / 2);
-        (0..2000).for_each(|_| window.on_success(12_000, window.size, 60_000));
-        assert_eq!(window.size, WINDOW_MIN);
     }
 }

@@ -14,6 +14,8 @@ use crate::records::{self, Entry, NoEntry, Part, QueueRecord, SEGMENT_BYTES, Tak
 const REMOVALS_MAX: usize = 32;
 /// Segments that only taken entries keep, and that do not count towards the limits. Ordinary delivery needs that many.
 const FREE_SEGMENTS: usize = 2;
+/// What a queue without taken entries or files to remove adds to a commit, at most.
+const QUEUE_BYTES: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct Queue {
@@ -36,6 +38,8 @@ pub(crate) struct Queue {
     needed: u64,
     is_reading: bool,
     staged: Vec<Entry>,
+    /// The staged entries have been discarded.
+    skips_staged: bool,
     reserved_bytes: u64,
 }
 
@@ -67,17 +71,6 @@ impl Queue {
         }
     }
 
-    /// As [`Queue::load`], for a queue whose entries are completed in order. Its taken entries become unread.
-    pub(crate) fn load_in_order(mut record: QueueRecord) -> Self {
-        if let Some(first) = record.taken.first() {
-            (record.next, record.unread_since) = (first.offset, first.stored_at);
-            record.swept = record.swept.min(first.offset / SEGMENT_BYTES);
-            record.retained.retain(|segment| *segment < record.swept);
-        }
-        record.unread += std::mem::take(&mut record.taken).len() as u64;
-        Self::load(record)
-    }
-
     /// The durable entries that are not complete.
     pub(crate) fn count(&self) -> u64 {
         self.unread + self.taken.len() as u64
@@ -85,6 +78,20 @@ impl Queue {
 
     pub(crate) fn taken_count(&self) -> usize {
         self.taken.len()
+    }
+
+    /// Whether it has no entry, not even a reserved one.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.count() == 0 && self.reserved_bytes == 0
+    }
+
+    pub(crate) fn waiting_count(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// The waiting entries that are not due yet.
+    pub(crate) fn delayed_count(&self, now: u64) -> u64 {
+        self.waiting.range((now + 1, 0)..).count() as u64
     }
 
     /// The number and the bytes of the taken entries that do not wait.
@@ -124,7 +131,8 @@ impl Queue {
 
     /// An upper bound for what [`Queue::save`] writes beside the staged entries.
     pub(crate) fn record_bytes_max(&self) -> usize {
-        256 + 48 * (self.taken.len() + REMOVALS_MAX) + 10 * self.retained.len()
+        let files = (self.end.div_ceil(SEGMENT_BYTES) - self.swept) as usize + self.retained.len();
+        QUEUE_BYTES + 48 * (self.taken.len() + files.min(REMOVALS_MAX)) + 10 * self.retained.len()
     }
 
     /// The record for a commit, whose changes of files are added to `files`.
@@ -160,6 +168,9 @@ impl Queue {
             if continues && self.buffer_bytes < buffer_bytes {
                 self.push_to_buffer(entry);
             }
+        }
+        if self.skips_staged {
+            self.discard();
         }
     }
 
@@ -198,7 +209,7 @@ impl Queue {
 
     /// Whether it is empty, but keeps a file for further entries.
     pub(crate) fn can_trim(&self) -> bool {
-        self.count() == 0 && self.reserved_bytes == 0 && !self.end.is_multiple_of(SEGMENT_BYTES)
+        self.is_empty() && !self.end.is_multiple_of(SEGMENT_BYTES)
     }
 
     /// Drops all entries, so that the next saves remove all files. Nothing may be staged.
@@ -212,6 +223,24 @@ impl Queue {
             retained: std::mem::take(&mut self.retained),
             ..Self::default()
         };
+    }
+
+    /// Drops the durable and the staged entries, and returns their number. Reads in progress must be ignored.
+    pub(crate) fn discard(&mut self) -> u64 {
+        let old = std::mem::take(self);
+        let count = old.count() + old.staged.len() as u64;
+        *self = Self {
+            id: old.id,
+            next: old.end,
+            end: old.end,
+            swept: old.swept,
+            retained: old.retained,
+            skips_staged: !old.staged.is_empty(),
+            staged: old.staged,
+            reserved_bytes: old.reserved_bytes,
+            ..Self::default()
+        };
+        count
     }
 
     /// Takes the first unread entry if it is in memory, and returns its offset too.
@@ -265,6 +294,12 @@ impl Queue {
     /// The earliest due time of a waiting entry.
     pub(crate) fn next_due(&self) -> Option<u64> {
         self.waiting.first().map(|(due, _)| *due)
+    }
+
+    /// The entry that [`Queue::take_due`] would take.
+    pub(crate) fn first_due(&self, now: u64) -> Option<Taken> {
+        let (_, offset) = self.waiting.first().filter(|(due, _)| *due <= now)?;
+        self.taken.get(offset).copied()
     }
 
     /// Ends the wait of an entry that is due, and returns its offset and where it is.

@@ -4,6 +4,8 @@
 //! A queue is a sequence of entries, each a big-endian `u32` length and an [`Envelope`].
 //! It is cut into files of [`SEGMENT_BYTES`], regardless of the entries' boundaries.
 
+use std::collections::BTreeMap;
+
 use bytes::{BufMut, Bytes};
 use euston_data_log::FileId;
 use euston_events::Event;
@@ -11,6 +13,8 @@ use euston_events::config::SubscriptionKey;
 use prost::Message;
 
 pub(crate) const SEGMENT_BYTES: u64 = 1 << 20;
+/// An earlier server would drop [`SubscriptionRecord::delays`].
+pub(crate) const DELAYS_SINCE_FEATURE_LEVEL: u32 = 7;
 const LENGTH_BYTES: usize = size_of::<u32>();
 
 #[derive(Clone, PartialEq, Message)]
@@ -24,6 +28,12 @@ pub(crate) struct SubscriptionRecord {
     /// The highest one that was enqueued.
     #[prost(uint64, tag = "4")]
     pub(crate) sequence: u64,
+    /// By the time for which each holds its entries.
+    #[prost(btree_map = "uint64, message", tag = "5")]
+    pub(crate) delays: BTreeMap<u64, QueueRecord>,
+    /// Every server has been seen at [`DELAYS_SINCE_FEATURE_LEVEL`]. The level itself is unknown while one is down.
+    #[prost(bool, tag = "6")]
+    pub(crate) can_delay: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -52,6 +62,19 @@ pub(crate) struct QueueRecord {
     pub(crate) retained: Vec<u64>,
 }
 
+impl QueueRecord {
+    /// Makes the taken entries unread, for a queue whose entries are completed in order.
+    pub(crate) fn rewound(mut self) -> Self {
+        if let Some(first) = self.taken.first() {
+            (self.next, self.unread_since) = (first.offset, first.stored_at);
+            self.swept = self.swept.min(first.offset / SEGMENT_BYTES);
+            self.retained.retain(|segment| *segment < self.swept);
+        }
+        self.unread += std::mem::take(&mut self.taken).len() as u64;
+        self
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct Taken {
     #[prost(uint64, tag = "1")]
@@ -66,6 +89,9 @@ pub(crate) struct Taken {
     /// The time of the next attempt.
     #[prost(uint64, tag = "5")]
     pub(crate) due: u64,
+    /// Responses with status 429, which are not in `attempts`.
+    #[prost(uint32, tag = "6")]
+    pub(crate) refusals: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -77,6 +103,30 @@ pub(crate) struct Envelope {
     pub(crate) ttl: u32,
     #[prost(message, required, tag = "3")]
     pub(crate) event: Event,
+    /// In a delay queue: when it returns to the backlog.
+    #[prost(uint64, tag = "4")]
+    pub(crate) due: u64,
+    /// When its retention time began, if that was before it entered this queue at `stored_at`.
+    #[prost(uint64, optional, tag = "5")]
+    pub(crate) since: Option<u64>,
+    /// As in [`Taken`], before it entered this queue.
+    #[prost(uint32, tag = "6")]
+    pub(crate) attempts: u32,
+    #[prost(uint32, tag = "7")]
+    pub(crate) refusals: u32,
+    /// For a reply.
+    #[prost(message, optional, tag = "8")]
+    pub(crate) lineage: Option<Lineage>,
+}
+
+/// The place of a reply among all that descend from one delivery of a published event.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Lineage {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) root: u64,
+    /// The replies up to this one.
+    #[prost(uint32, tag = "2")]
+    pub(crate) count: u32,
 }
 
 /// The part of an [`Envelope`] that is cheap to decode.
@@ -140,6 +190,11 @@ impl Entry {
 
 pub(crate) fn name(key: &SubscriptionKey, uid: &str) -> String {
     format!("{}/{}/{uid}", key.kind.as_str(), key.name)
+}
+
+/// The namespace in a result of [`name`]; empty for a deleted subscription.
+pub(crate) fn namespace(name: &str) -> &str {
+    name.rsplit('/').nth(2).unwrap_or_default()
 }
 
 pub(crate) fn deleted_name(queue: u64) -> String {

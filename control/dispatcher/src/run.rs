@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::dispatcher::{Dispatcher, Placement, Shared, State};
 use crate::engine::Engine;
 use crate::metrics::Metrics;
+use crate::records::DELAYS_SINCE_FEATURE_LEVEL;
 
 /// Between attempts to load. A former leader has stopped by then, and does not take the log back.
 const LOAD_PAUSE: Duration = Duration::from_millis(500);
@@ -21,6 +22,7 @@ const LOAD_PAUSE: Duration = Duration::from_millis(500);
 const QUIET_FAILURES: u32 = 2;
 /// How long a stop waits for deliveries in progress and for storing their results.
 const STOP_WAIT: Duration = Duration::from_millis(2500);
+const FINISH_POLL: Duration = Duration::from_millis(20);
 /// Reads of files at a time; further ones wait.
 const READS_MAX: usize = 8;
 const SPACE_INTERVAL: u64 = 1000;
@@ -35,6 +37,17 @@ impl Dispatcher {
         let shared = Arc::new(Shared::new(data, placement));
         metrics.follow(&shared);
         Self(shared)
+    }
+
+    /// Prepares a stop: starts only short deliveries from now on, and waits until the long ones have ended.
+    pub async fn finish_deliveries(&self) {
+        let is_busy = |engine: &mut Engine<_>| {
+            engine.is_finishing = true;
+            engine.has_long_flights()
+        };
+        while with_engine(&self.0, is_busy) == Some(true) {
+            sleep(FINISH_POLL).await;
+        }
     }
 
     /// Runs until `stop`. Then it stores the results of the deliveries that end in time, and closes all links.
@@ -129,6 +142,7 @@ fn install(shared: &Shared, log: &EventLog) -> Result<(), Error> {
             engine.add_link(*link, node);
         }
         engine.free_bytes = log.free_bytes();
+        engine.can_delay |= log.feature_level()() >= DELAYS_SINCE_FEATURE_LEVEL;
         (state.engine, state.files) = (Some(engine), Some(log.files()));
         (state.problem, state.has_new_availability) = (None, true);
         shared.changed.notify_one();
@@ -153,15 +167,16 @@ fn unload(state: &mut State) {
 /// Returns when a stopping engine has settled.
 async fn serve(shared: &Arc<Shared>, log: &mut EventLog) -> Result<(), Error> {
     let (files, commit_due) = (log.files(), tokio::sync::Notify::new());
+    let feature_level = log.feature_level();
     tokio::select! {
         biased;
         ended = commit_when_due(shared, log, &commit_due) => ended,
         never = read_and_tick(shared, files, &commit_due) => match never {},
-        never = Box::pin(check_storage(shared)) => match never {},
+        never = Box::pin(check_storage(shared, feature_level)) => match never {},
     }
 }
 
-async fn check_storage(shared: &Shared) -> Infallible {
+async fn check_storage(shared: &Shared, feature_level: impl Fn() -> u32) -> Infallible {
     let mut failures = 0_u32;
     loop {
         let error = shared.data.position().await.err();
@@ -179,8 +194,12 @@ async fn check_storage(shared: &Shared) -> Infallible {
                 "no event is accepted until there is more free disk space on {full}"
             )),
         };
+        let can_delay = feature_level() >= DELAYS_SINCE_FEATURE_LEVEL;
         {
             let mut state = shared.state.lock();
+            if let Some(engine) = &mut state.engine {
+                engine.can_delay |= can_delay;
+            }
             if state.storage_problem != problem {
                 (state.storage_problem, state.has_new_availability) = (problem, true);
                 shared.changed.notify_one();

@@ -246,6 +246,7 @@ pub(crate) struct ContainerState {
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Queue {
+    pub(crate) state: String,
     pub(crate) backlog: u64,
     pub(crate) bytes: u64,
     pub(crate) oldest_time: Option<Timestamp>,

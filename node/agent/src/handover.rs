@@ -112,7 +112,7 @@ pub(crate) async fn remove_old_copies(own: PathBuf, predecessor: Option<Cancella
     let remove = move || {
         let entries = own.parent().and_then(|all| all.read_dir().ok());
         for entry in entries.into_iter().flatten().flatten() {
-            if entry.path() != own {
+            if entry.path() != own && entry.file_name() != crate::layout::CLOSED_COPIES {
                 // What cannot be removed now is removed at the next start.
                 let _ = std::fs::remove_dir_all(entry.path());
             }
@@ -178,7 +178,7 @@ impl Agent {
         released: &(dyn Fn(&str) + Send + Sync),
     ) {
         let (net, succession) = (&self.workers.net, &self.workers.launcher.succession);
-        self.events.stop_deliveries();
+        self.events.hand_over(DRAIN_MAX);
         self.workers.checkpoint.close().await;
         let overlapping = self.manager.overlapping();
         let uids = || overlapping.keys().cloned().collect();
@@ -222,7 +222,7 @@ impl Agent {
             stopped(|uses| uses.databases).await;
             self.databases.stop().await;
             databases_released.cancel();
-            // The next process cannot publish events before this link ends, so it does not wait for commands' clients.
+            // The next process cannot publish events before this link is stopped, so it does not wait for commands' clients.
             let _ = tokio::join!(
                 stopped(|uses| uses.handlers),
                 timeout(LINGER, stopped(|_| true))

@@ -3,14 +3,15 @@
 use crate::budget::{ReadError, Share};
 use crate::links::Origin;
 use bytes::Bytes;
-use euston_events::link::{Deliver, Delivered};
+use euston_events::link::{Deliver, Delivered, NodeFrame, NodeMessage, Role};
 use euston_events::{Event, InvalidEvent, MESSAGE_BYTES_MAX};
 use euston_interfaces::policy::Capabilities;
-use euston_network::{Body, EventSender, Held, PodNet, SendError, SendOptions, full};
+use euston_network::internal::{EventOutcome, EventRole};
+use euston_network::{Body, EventSender, PodNet, SendError, full};
 use http::uri::Scheme;
 use http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri, header};
 use http_body_util::BodyExt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, timeout_at};
 
 const DETAIL_BYTES_MAX: usize = 1 << 10;
@@ -30,8 +31,8 @@ pub(crate) enum Failure {
     Url(String),
     #[error(transparent)]
     Send(#[from] SendError),
-    #[error("waiting for a pod: {0}")]
-    Held(SendError),
+    #[error("{0}")]
+    NotStarted(String),
     #[error("invalid reply: {0}")]
     UnreadReply(#[from] ReadError),
     #[error("invalid reply: {0}")]
@@ -39,45 +40,51 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    pub(crate) fn of(self, id: u64) -> Delivered {
+    pub(crate) fn of(self, id: u64) -> NodeMessage {
         let mut detail = self.to_string();
         detail.truncate(detail.floor_char_boundary(DETAIL_BYTES_MAX));
-        Delivered {
+        message(Delivered {
             id,
             detail: detail.into(),
-            is_postponed: matches!(self, Self::Node(_) | Self::Held(_)),
+            is_postponed: matches!(self, Self::Node(_) | Self::NotStarted(_)),
             ..Delivered::default()
-        }
+        })
     }
+}
+
+fn message(delivered: Delivered) -> NodeMessage {
+    let mut message = NodeMessage::default();
+    message.frame = Some(NodeFrame::Delivered(delivered));
+    message
 }
 
 /// Sends the request and reads the response. Redirects are not followed.
 pub(crate) async fn attempt(
     net: &PodNet,
-    deliver: &Deliver,
+    (deliver, role): (&Deliver, Role),
     origin: Origin,
     share: &mut Share,
-) -> Result<Delivered, Failure> {
+) -> Result<NodeMessage, Failure> {
     let after = Duration::from_millis(deliver.timeout_millis).min(TIMEOUT_MAX);
-    let deadline = Instant::now() + after;
-    let timed_out = |what| SendError::Timeout { what, after };
-    let (mut request, held) = (request(deliver)?, Held::default());
+    let (began, mut request) = (Instant::now(), request(deliver)?);
     request.extensions_mut().insert(origin);
-    request.extensions_mut().insert(held.clone());
     let sender = EventSender {
         namespace: &deliver.namespace,
         name: &deliver.name,
         broker: Some(deliver.broker.as_str()).filter(|broker| !broker.is_empty()),
     };
-    let options = SendOptions {
-        first_byte_timeout: after,
-        ..SendOptions::default()
+    let role = match role {
+        Role::Outgoing => EventRole::Outgoing,
+        Role::Draining => EventRole::Draining,
+        Role::DeadLetter => EventRole::DeadLetter,
+        _ => EventRole::Subscriber,
     };
-    let response = timeout_at(deadline, net.send_event(sender, request, options)).await;
-    let (head, body) = match response.unwrap_or_else(|_| Err(timed_out("the delivery"))) {
-        Ok(response) => response.into_parts(),
-        Err(error) if held.get() => return Err(Failure::Held(error)),
-        Err(error) => return Err(error.into()),
+    let ((head, body), deadline) = match net.deliver_event(sender, request, after, role).await {
+        EventOutcome::Responded { response, waited } => {
+            (response.into_parts(), began + waited + after)
+        }
+        EventOutcome::NotStarted(why) => return Err(Failure::NotStarted(why)),
+        EventOutcome::Failed(error) => return Err(error.into()),
     };
     let mut delivered = Delivered {
         id: deliver.id,
@@ -86,7 +93,10 @@ pub(crate) async fn attempt(
     };
     if deliver.wants_reply && head.status == StatusCode::OK && Event::is_in(&head.headers) {
         let body = timeout_at(deadline, share.read(body)).await;
-        let body = body.map_err(|_| timed_out("the reply"))??;
+        let body = body.map_err(|_| SendError::Timeout {
+            what: "the reply",
+            after,
+        })??;
         delivered.reply = Some(Event::from_http(&head.headers, body)?);
     } else {
         let kept_max = if head.status.is_success() {
@@ -96,7 +106,12 @@ pub(crate) async fn attempt(
         };
         delivered.detail = drain(body, kept_max, deadline).await;
     }
-    Ok(delivered)
+    let (mut message, retry_after) = (
+        message(delivered),
+        euston_retry::retry_after(&head.headers, SystemTime::now()),
+    );
+    message.retry_after_millis = retry_after.and_then(|time| time.as_millis().try_into().ok());
+    Ok(message)
 }
 
 fn request(deliver: &Deliver) -> Result<Request<Body>, Failure> {

@@ -5,13 +5,13 @@ use crate::deliver::{self, Failure};
 use crate::ingress::Ingress;
 use crate::links::{Link, Links, Origin};
 use crate::node::Node;
-use euston_events::link::{self, Deliver, DispatcherFrame, FromNode, NodeFrame, ToNode};
+use euston_events::link::{self, Deliver, DispatcherFrame, DispatcherMessage, NodeMessage, Role};
 use euston_interfaces::policy::Capabilities;
 use euston_network::PodNet;
 use euston_network::sockets::Wire;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -29,6 +29,8 @@ pub struct Events {
     node: Arc<dyn Node>,
     deliveries: Budget,
     is_stopping: AtomicBool,
+    /// See [`Events::hand_over`].
+    handover_wait: OnceLock<Duration>,
 }
 
 impl Events {
@@ -45,6 +47,7 @@ impl Events {
             node,
             deliveries: Budget::default(),
             is_stopping: AtomicBool::new(false),
+            handover_wait: OnceLock::new(),
         }
     }
 
@@ -53,22 +56,32 @@ impl Events {
         self.is_stopping.store(true, Relaxed);
     }
 
+    /// As [`Self::stop_deliveries`], for a process that has a successor. After its `stop`, a link tells the dispatcher to connect
+    /// to that one, and stays open for up to `wait` while it has deliveries.
+    pub fn hand_over(&self, wait: Duration) {
+        self.stop_deliveries();
+        self.handover_wait.get_or_init(|| wait);
+    }
+
     /// Runs a link until it ends, or until shortly after `stop`. Its deliveries run on the calling runtime, and end with it.
     pub async fn serve(&self, wire: Box<dyn Wire>, stop: CancellationToken) {
         let open = self.links.open();
         let link = &open.link;
         let (tasks, ended) = (TaskTracker::new(), CancellationToken::new());
         let _cancel = ended.clone().drop_guard();
-        let receive = |frame: ToNode| match frame.frame {
+        let receive = |mut message: DispatcherMessage| match message.frame.take() {
             Some(DispatcherFrame::Published(published)) => link.complete(published),
             Some(DispatcherFrame::Deliver(deliver)) => match self.admit(&deliver) {
                 Ok(share) => {
-                    let delivery = perform(self.net.clone(), link.clone(), deliver, share);
+                    let delivery = perform(
+                        self.net.clone(),
+                        link.clone(),
+                        (deliver, message.role()),
+                        share,
+                    );
                     tasks.spawn(ended.clone().run_until_cancelled_owned(delivery));
                 }
-                Err(failure) => link.outbox.send(&FromNode::from(NodeFrame::Delivered(
-                    failure.of(deliver.id),
-                ))),
+                Err(failure) => link.outbox.send(&failure.of(deliver.id)),
             },
             Some(DispatcherFrame::Messaging(frame)) => {
                 if let Some(messaging) = self.links.messaging() {
@@ -82,7 +95,10 @@ impl Events {
             stop.cancelled().await;
             self.stop_deliveries();
             tasks.close();
-            let _ = timeout(STOP_WAIT, tasks.wait()).await;
+            let (wait, mut message) = (self.handover_wait.get(), NodeMessage::default());
+            message.is_replaced = wait.is_some();
+            link.outbox.send(&message);
+            let _ = timeout(*wait.unwrap_or(&STOP_WAIT), tasks.wait()).await;
             link.outbox.close();
         };
         let result = tokio::select! {
@@ -114,15 +130,18 @@ impl Events {
     }
 }
 
-async fn perform(net: Arc<PodNet>, link: Arc<Link>, deliver: Deliver, mut share: Share) {
+async fn perform(
+    net: Arc<PodNet>,
+    link: Arc<Link>,
+    (deliver, role): (Deliver, Role),
+    mut share: Share,
+) {
     let origin = Origin {
         link: link.clone(),
         delivery: deliver.id,
     };
-    let result = deliver::attempt(&net, &deliver, origin, &mut share).await;
-    let frame = FromNode::from(NodeFrame::Delivered(
-        result.unwrap_or_else(|failure| failure.of(deliver.id)),
-    ));
+    let result = deliver::attempt(&net, (&deliver, role), origin, &mut share).await;
+    let frame = result.unwrap_or_else(|failure| failure.of(deliver.id));
     // A burst of large replies must not end the link. A link that makes no progress ends, and cancels this task.
     while !link.outbox.offer_for(&deliver.namespace, &frame) {
         sleep(CONGESTED_PAUSE).await;

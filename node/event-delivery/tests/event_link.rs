@@ -73,6 +73,7 @@ impl HttpHandler for Fixture {
             "echo" => *response.headers_mut() = request.headers().clone(),
             "invalid" => drop(response.headers_mut().insert("ce-id", 1.into())),
             "slow" => sleep(Duration::from_secs(1)).await,
+            "slower" => sleep(Duration::from_secs(4)).await,
             "stuck" => std::future::pending().await,
             _ => {}
         }
@@ -352,7 +353,7 @@ async fn a_result_tells_replies_failures_and_postponed_attempts_apart() {
         ),
         ("shop", "http://10.128.0.2/200/stuck", 0, false, "timed out"),
         ("shop", "http://idle", 0, true, "waiting for a pod"),
-        ("shop", "http://empty", 0, false, "no ready endpoint"),
+        ("shop", "http://empty", 0, true, "no ready endpoint"),
         (
             "shop",
             "ftp://10.128.0.2/200/",
@@ -424,6 +425,18 @@ async fn a_stopping_node_finishes_its_deliveries_and_postpones_new_ones() {
     sleep(Duration::from_millis(10)).await;
     dispatcher.start("shop", "http://10.128.0.2/200/");
     assert!(dispatcher.result().await.is_postponed);
+    assert_eq!(dispatcher.result().await.status, 204);
+    assert!(dispatcher.next().await.is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_process_reports_deliveries_that_outlast_a_stop() {
+    let site = Site::new();
+    let mut dispatcher = site.link();
+    dispatcher.start("shop", "http://10.128.0.2/204/slower");
+    sleep(Duration::from_millis(10)).await;
+    site.events.hand_over(Duration::from_secs(30));
+    site.stop.cancel();
     assert_eq!(dispatcher.result().await.status, 204);
     assert!(dispatcher.next().await.is_none());
 }

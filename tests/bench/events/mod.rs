@@ -48,7 +48,7 @@ pub(crate) struct Selection {
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "rate,zero,idle,backlog"
+        default_value = "rate,zero,idle,backlog,delayed"
     )]
     events: Vec<Case>,
 
@@ -79,6 +79,8 @@ enum Case {
     Idle,
     /// The servers' memory with a large backlog
     Backlog,
+    /// The same with delayed events
+    Delayed,
 }
 
 pub(crate) async fn measure(
@@ -102,7 +104,15 @@ pub(crate) async fn measure(
                 Case::Rate => Box::pin(rate(at, &broker, seconds, rows)).await,
                 Case::Zero => Box::pin(zero(at, &broker, selection.subscribers, rows)).await,
                 Case::Idle => Box::pin(idle(&broker, selection.triggers, seconds, rows)).await,
-                Case::Backlog => Box::pin(backlog(at, &broker, selection.backlog, rows)).await,
+                Case::Backlog | Case::Delayed => {
+                    Box::pin(backlog(
+                        at,
+                        &broker,
+                        (selection.backlog, *case == Case::Delayed),
+                        rows,
+                    ))
+                    .await
+                }
             }
         };
         let result = result.await;
@@ -269,7 +279,7 @@ async fn idle(
 async fn backlog(
     at: &Setting<'_>,
     broker: &Broker,
-    events: u32,
+    (events, delays): (u32, bool),
     rows: &mut Rows,
 ) -> anyhow::Result<()> {
     broker.subscribe_absent().await?;
@@ -279,6 +289,7 @@ async fn backlog(
     let mut producers = broker.producers(&leader, BACKLOG_PRODUCERS).await?;
     let (sent, deadline) = (&Cell::new(0), Instant::now() + BACKLOG_TIME_MAX);
     try_join_all(producers.iter_mut().map(|producer| async move {
+        producer.delays = delays;
         while sent.get() < events && Instant::now() < deadline {
             sent.set(sent.get() + 1);
             producer.publish().await?;
@@ -302,7 +313,10 @@ async fn backlog(
         let value = (after as f64 - before as f64) / f64::from(1 << 20);
         let unit = "MiB more on a server";
         rows.push(
-            &format!("backlog of {sent}"),
+            &format!(
+                "{} of {sent}",
+                if delays { "delayed backlog" } else { "backlog" }
+            ),
             Figure::Amount { value, unit },
         );
     }

@@ -38,6 +38,8 @@ pub(super) struct HttpProducer {
     /// The request line and further fields.
     head: String,
     data: String,
+    /// Each event has another delay, from one hour to a day.
+    pub(super) delays: bool,
 }
 
 impl HttpProducer {
@@ -49,13 +51,18 @@ impl HttpProducer {
                  ce-source: /bench\r\ncontent-type: text/plain\r\ncontent-length: {DATA_BYTES}"
             ),
             data: "x".repeat(DATA_BYTES),
+            delays: false,
         }
     }
 
     pub(super) async fn send(&mut self, type_: &str) -> anyhow::Result<()> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let (id, head, data) = (NEXT.fetch_add(1, Ordering::Relaxed), &self.head, &self.data);
-        let request = format!("{head}\r\nce-type: {type_}\r\nce-id: {id}\r\n\r\n{data}");
+        let delay = match self.delays {
+            true => format!("\r\nce-eustondelay: {}", 3600 + id * 7919 % 82_800),
+            false => String::new(),
+        };
+        let request = format!("{head}{delay}\r\nce-type: {type_}\r\nce-id: {id}\r\n\r\n{data}");
         let exchange = async {
             self.stream.write_all(request.as_bytes()).await?;
             self.stream.flush().await?;

@@ -3,15 +3,16 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use euston_api::split::{self, SPLIT};
-use euston_client::{Informer, ObjectKey};
+use euston_client::{EventType, Informer, ObjectKey};
 use euston_events::config::SubscriptionKey;
 use k8s_openapi::api::core::v1::Service;
+use kube::Resource;
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::World;
-use super::object::{Queue, object_key};
+use super::object::{Queue, object_key, resource};
+use super::subscriber::{service_of, weights};
 use crate::demand::scaled_by;
 
 /// The autoscaler's interval.
@@ -52,7 +53,7 @@ pub(super) async fn write(world: &World) {
         let started = Instant::now();
         for subscription in keys {
             let (kind, key) = object_key(&subscription);
-            let queue = world.dispatch.status(&subscription).map(Queue::from);
+            let queue = world.dispatch.progress(&subscription).map(Queue::from);
             let object = world.caches.objects(kind).get_key(&key);
             if let Some(object) = object.filter(|one| queue.is_some() && one.status.queue != queue)
             {
@@ -62,6 +63,11 @@ pub(super) async fn write(world: &World) {
                 if let Err(error) = written {
                     tracing::debug!(%error, "cannot write a backlog's counts; retrying");
                     world.to_write.insert(subscription);
+                } else if let Some((reason, message)) =
+                    queue.and_then(|new| new.warning(object.status.queue.as_ref()?))
+                {
+                    let about = object.object_ref(&resource(kind));
+                    (world.recorder).event(&about, EventType::Warning, reason, message);
                 }
                 sleep(WRITE_PAUSE).await;
             }
@@ -110,17 +116,6 @@ pub(super) async fn sample(world: &World) {
     }
 }
 
-/// The Service that a URL names, if it is in `namespace`. A backlog must not scale the workloads of another team, whose
-/// policies may refuse its deliveries.
-fn service_of(url: &str, namespace: &str) -> Option<ObjectKey> {
-    let url: http::Uri = url.parse().ok()?;
-    let host = url.host()?.trim_end_matches('.');
-    let (name, domain) = host.split_once('.').unwrap_or((host, namespace));
-    let suffix = domain.strip_prefix(namespace)?;
-    let is_local = ["", ".svc", ".svc.cluster.local"].contains(&suffix);
-    is_local.then(|| ObjectKey::new(namespace, name))
-}
-
 /// Adds events to the Deployments behind a Service, by the weights of its split if it has one.
 fn share(
     services: &Informer<Service>,
@@ -128,10 +123,7 @@ fn share(
     events: f64,
     to: &mut HashMap<ObjectKey, f64>,
 ) {
-    let parts = services
-        .get_key(key)
-        .and_then(|service| split::read(service.metadata.annotations.as_ref()?.get(SPLIT)?).ok());
-    let parts = parts.unwrap_or_else(|| vec![(Box::from(&*key.name), 1)]);
+    let parts = weights(services, key);
     let total: u32 = parts.iter().map(|(_, weight)| weight).sum();
     for (name, weight) in parts {
         let service = services.get(&key.namespace, &name);
@@ -158,26 +150,5 @@ impl Pending {
     async fn take(&self) -> HashSet<SubscriptionKey> {
         self.added.notified().await;
         std::mem::take(&mut self.keys.lock())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_service_of_the_same_namespace_is_scaled() {
-        for (url, is_scaled) in [
-            ("http://shop", true),
-            ("http://shop.team:8080/a", true),
-            ("http://shop.team.svc.cluster.local/a?b", true),
-            ("http://shop.other.svc.cluster.local", false),
-            ("http://shop.teams", false),
-            ("https://shop.team.example.com", false),
-            ("", false),
-        ] {
-            let expect = is_scaled.then(|| ObjectKey::new("team", "shop"));
-            assert_eq!(service_of(url, "team"), expect, "{url}");
-        }
     }
 }

@@ -46,6 +46,14 @@ impl Caches {
         }
     }
 
+    pub(super) fn enqueue_namespace(&self, namespace: &str) {
+        for (objects, queue) in &self.0 {
+            for object in objects.list_namespace(namespace) {
+                queue.add(ObjectKey::of(&object.metadata));
+            }
+        }
+    }
+
     /// Enqueues the objects that have this value among their references.
     pub(super) fn enqueue_referring(&self, value: &str) {
         for (objects, queue) in &self.0 {

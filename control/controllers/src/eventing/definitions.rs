@@ -87,7 +87,7 @@ fn delivery(description: &str) -> Value {
         "timeout": text("The limit of one attempt, as an ISO 8601 duration."),
         "deadLetterSink": destination("Receives the events that cannot be delivered."),
         "retryAfterMax": text("Has no effect."),
-        "format": text("Events are always delivered in binary mode."),
+        "format": text("binary, or json for structured mode."),
     });
     object(description, properties)
 }

@@ -13,6 +13,7 @@ mod object;
 mod pings;
 mod plan;
 mod resolver;
+mod subscriber;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use euston_client::{Api, EventRecorder, Informer, Next, ObjectKey, Selection, Wo
 use euston_events::config::{Dispatch, Name, SubscriptionKey};
 use euston_knative::eventing::Kind;
 use k8s_openapi::api::core::v1::ResourceQuota;
-use kube::api::{Patch, PatchParams};
+use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -117,6 +118,7 @@ pub(crate) async fn run(shared: Arc<Shared>, dispatch: Arc<dyn Dispatch>) {
         controller("eventing-trigger", Kind::Trigger),
         controller("eventing-pingsource", Kind::PingSource),
         run_controller("eventing-ping", queue, PING_WORKERS, &shared, pings),
+        crate::release::run(shared.clone()),
         shared.shutdown.run_until_cancelled(counts),
     );
 }
@@ -139,6 +141,16 @@ impl World {
             if let Some(service) = delta.latest() {
                 let key = ObjectKey::of(&service.metadata);
                 caches.enqueue_referring(&index_value(SERVICE_TYPE, &key));
+            }
+        });
+        let caches = self.caches.clone();
+        self.shared.informers.deployments.on_change(move |delta| {
+            let [old, new] =
+                [delta.old, delta.new].map(|one| Some(subscriber::request_timeout(one?)));
+            if let Some(deployment) = delta.new.filter(|_| old != new) {
+                caches.enqueue_namespace(
+                    deployment.metadata.namespace.as_deref().unwrap_or_default(),
+                );
             }
         });
         let pings = self.pings.clone();
@@ -188,7 +200,16 @@ impl World {
         });
         let key = ObjectKey::of(&object.metadata);
         match subscription_key(kind, &key) {
-            Some(key) => (self.dispatch).set_subscription(&key, Some(plan.subscription())),
+            Some(key) => {
+                let timeout_of = |url: &str| {
+                    subscriber::application_timeout(&self.shared.informers, url, object.namespace())
+                };
+                (self.dispatch).set_with_controls(
+                    &key,
+                    plan.subscription(timeout_of),
+                    plan.controls(),
+                );
+            }
             None => (self.dispatch)
                 .set_broker(&Name::new(&key.namespace, &key.name), Some(plan.broker())),
         }
@@ -236,13 +257,18 @@ impl Reconcile for Controller {
         let queue = subscription.as_ref().and_then(|key| {
             // Inserted first, because the notification may come before `status` returns.
             world.awaited.lock().insert(key.clone());
-            let status = world.dispatch.status(key)?;
+            let progress = world.dispatch.progress(key)?;
             world.awaited.lock().remove(key);
-            if status.queued > 0 {
+            if progress.status.queued > 0 {
                 world.to_sample.insert(key.clone());
             }
-            Some(Queue::from(status))
+            Some(Queue::from(progress))
         });
+        if queue.as_ref().is_some_and(Queue::is_finished)
+            && object.metadata.deletion_timestamp.is_none()
+        {
+            return self.delete_drained(key, &object).await;
+        }
         if kind == Kind::PingSource {
             world.pings.add(key.clone());
         }
@@ -254,7 +280,9 @@ impl Reconcile for Controller {
             queue: object.status.queue.clone(),
             ..status.clone()
         };
-        if with_stored_counts != object.status {
+        let [old, new] =
+            [&object.status, &status].map(|one| one.queue.as_ref().map(|queue| &queue.state));
+        if with_stored_counts != object.status || old != new {
             world.patch_status(kind, &object, json!(status)).await?;
         } else if let Some(key) = subscription.filter(|_| status != object.status) {
             world.to_write.insert(key);
@@ -264,6 +292,24 @@ impl Reconcile for Controller {
 }
 
 impl Controller {
+    async fn delete_drained(&self, key: &ObjectKey, object: &Object) -> Result<Next, Error> {
+        let params = DeleteParams::background().preconditions(Preconditions {
+            uid: object.metadata.uid.clone(),
+            resource_version: object.metadata.resource_version.clone(),
+        });
+        match self
+            .world
+            .api(self.kind, &key.namespace)
+            .delete(&key.name, &params)
+            .await
+        {
+            Err(error) if errors::is_not_found(&error) => Ok(Next::Done),
+            deleted => deleted
+                .map(|_| Next::Done)
+                .attempting(|| format!("delete the drained {} {key}", self.kind.name())),
+        }
+    }
+
     async fn remove(&self, key: &ObjectKey) -> Result<Next, Error> {
         let (world, kind) = (&self.world, self.kind);
         let Some(subscription) = subscription_key(kind, key) else {

@@ -6,13 +6,14 @@ use std::borrow::Cow;
 
 use euston_client::ObjectKey;
 use euston_events::config::{self, Name, SubscriptionKey};
-use euston_knative::eventing::{Destination, GROUP, Kind, Reference, Spec};
+use euston_knative::eventing::{Controls, Destination, GROUP, Kind, Reference, Spec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::Resource;
 use kube::core::{ApiResource, DynamicObject, DynamicResourceScope, GroupVersionKind};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::subscriber::service_of;
 use crate::knative::conditions::Condition;
 
 pub(super) fn resource(kind: Kind) -> ApiResource {
@@ -43,6 +44,14 @@ pub(super) struct Object {
     pub(super) metadata: ObjectMeta,
     #[serde(skip)]
     pub(super) spec: Spec,
+    #[serde(skip)]
+    pub(super) controls: Controls,
+    /// Whether `spec.delivery` sets a timeout.
+    #[serde(skip)]
+    pub(super) has_timeout: bool,
+    /// Whether `spec.delivery.format` is `json`.
+    #[serde(skip)]
+    pub(super) is_structured: bool,
     /// Why it is invalid.
     #[serde(skip)]
     pub(super) problem: Option<String>,
@@ -75,7 +84,9 @@ pub(super) struct Address {
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Queue {
+    pub(super) state: String,
     backlog: u64,
+    delayed: u64,
     bytes: u64,
     oldest_time: Option<Time>,
     failures: u64,
@@ -83,11 +94,35 @@ pub(super) struct Queue {
     last_error: Option<String>,
 }
 
-impl From<config::Status> for Queue {
-    fn from(status: config::Status) -> Self {
+impl Queue {
+    /// Whether its object can be deleted without a loss.
+    pub(super) fn is_finished(&self) -> bool {
+        self.state == config::Phase::Drained.as_str() && self.dead_letters == 0
+    }
+
+    /// The reason and the message of an event for what has become worse since `before`.
+    pub(super) fn warning(&self, before: &Self) -> Option<(&'static str, String)> {
+        if self.dead_letters > before.dead_letters {
+            let message =
+                "Events could not be delivered; `euston event dead-letters list` shows them";
+            return Some(("DeadLetters", message.to_owned()));
+        }
+        let error = self
+            .last_error
+            .as_ref()
+            .filter(|_| before.last_error.is_none())?;
+        Some(("DeliveryFailed", format!("Cannot deliver events: {error}")))
+    }
+}
+
+impl From<config::Progress> for Queue {
+    fn from(progress: config::Progress) -> Self {
+        let status = progress.status;
         let oldest = status.oldest.and_then(|time| time.try_into().ok());
         Self {
+            state: progress.phase.as_str().to_owned(),
             backlog: status.backlog,
+            delayed: progress.delayed,
             bytes: status.bytes,
             oldest_time: oldest.map(euston_api::time::whole_seconds),
             failures: status.failures,
@@ -102,6 +137,10 @@ impl Object {
         let mut value: Value = serde_json::from_str(text)?;
         let (spec, report) = Spec::read(kind, &value);
         let mut metadata: ObjectMeta = euston_json::from_value(&value["metadata"].take())?;
+        let (controls, delivery) = (
+            Controls::read(kind, &metadata).0,
+            &value["spec"]["delivery"],
+        );
         if kind != Kind::Broker {
             // They include kubectl's copy of the whole object.
             (metadata.annotations, metadata.labels) = (None, None);
@@ -110,6 +149,11 @@ impl Object {
         Ok(Self {
             metadata,
             spec,
+            controls,
+            has_timeout: delivery["timeout"]
+                .as_str()
+                .is_some_and(|text| !text.is_empty()),
+            is_structured: delivery["format"] == "json",
             problem,
             status: Status::deserialize(&value["status"]).unwrap_or_default(),
         })
@@ -151,6 +195,14 @@ impl Object {
         for reference in destinations.filter_map(|one| one.reference.as_ref()) {
             let type_ = type_of(reference);
             values.extend([index_value(&type_, &self.target(reference)), type_]);
+        }
+        let url = self
+            .status
+            .subscriber_uri
+            .as_ref()
+            .or(self.status.sink_uri.as_ref());
+        if let Some(service) = url.and_then(|url| service_of(url, self.namespace())) {
+            values.push(index_value(SERVICE_TYPE, &service));
         }
         if let Some(broker) = &self.spec.broker {
             let key = ObjectKey::new(self.namespace(), broker);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use euston_client::{Api, EventType, Next, ObjectKey, errors};
 use euston_events::Event;
-use euston_knative::eventing::{Kind, Ping};
+use euston_knative::eventing::{Kind, Overlap, Ping};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use kube::Resource;
@@ -102,14 +102,25 @@ impl Pings {
     /// If it fails, the time stays due, and the error tells when to try again.
     async fn fire(&self, source: &Object, ping: &Ping, due: i64) -> Result<(), Next> {
         let world = &self.0;
+        let controls = &source.controls;
+        if controls.is_paused || controls.is_draining || self.is_covered(source) {
+            return Ok(());
+        }
         let sink = source.spec.destination.as_ref();
         let key = subscription_key(Kind::PingSource, &ObjectKey::of(&source.metadata));
-        let key = key.filter(|key| world.dispatch.status(key).is_some());
+        let key = key.and_then(|key| Some((world.dispatch.status(&key)?, key)));
         // The PingSource's controller enqueues it when either changes.
-        let (Some(key), Some(Ok(_))) = (key, sink.map(|sink| world.resolver.resolve(source, sink)))
+        let (Some((status, key)), Some(Ok(_))) =
+            (key, sink.map(|sink| world.resolver.resolve(source, sink)))
         else {
             return Err(Next::Done);
         };
+        if controls.overlap == Overlap::Skip && status.backlog > 0 {
+            let about = source.object_ref(&resource(Kind::PingSource));
+            let message = "Skipped a time, because an earlier run is not complete".to_owned();
+            (world.recorder).event(&about, EventType::Normal, "SkippedSchedule", message);
+            return Ok(());
+        }
         let enqueue = (world.dispatch).enqueue(&key, due.unsigned_abs(), event(source, ping, due));
         let why = match timeout(ENQUEUE_TIMEOUT, enqueue).await {
             Ok(Ok(())) => return Ok(()),
@@ -118,6 +129,17 @@ impl Pings {
         };
         self.warn(source, format!("Cannot store the event: {why}"));
         Err(Next::After(RETRY))
+    }
+
+    /// Whether a source that it replaces still fires. Of two that replace each other, the first by name does.
+    fn is_covered(&self, source: &Object) -> bool {
+        let all = self.0.caches.objects(Kind::PingSource);
+        let own = source.metadata.name.clone().unwrap_or_default();
+        source.controls.replaces.iter().any(|name| {
+            all.get(source.namespace(), name).is_some_and(|old| {
+                !old.controls.is_draining && (*name < own || !old.controls.replaces.contains(&own))
+            })
+        })
     }
 
     fn warn(&self, source: &Object, message: String) {

@@ -1,10 +1,12 @@
 //! Decides the dispatcher's configuration and the status of an object. No I/O.
 
+use std::time::Duration;
+
 use euston_client::ObjectKey;
 use euston_events::Filter;
-use euston_events::config::{Broker, DeliveryPolicy, Subscription};
+use euston_events::config::{Broker, Controls, DeliveryPolicy, Subscription};
 use euston_knative::eventing::{
-    self, BrokerSettings, Destination, Kind, QUOTA_BYTES, RETENTION_MAX,
+    self, BrokerSettings, Destination, Kind, Overlap, QUOTA_BYTES, RETENTION_MAX,
 };
 use k8s_openapi::api::core::v1::ResourceQuota;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -53,8 +55,28 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// An invalid object has a subscription too, which keeps its backlog and delivers nothing.
-    pub(super) fn subscription(&self) -> Subscription {
+    pub(super) fn controls(&self) -> Controls {
+        let (own, mut controls) = (&self.object.controls, Controls::default());
+        controls.concurrency = if own.overlap == Overlap::Allow {
+            own.concurrency
+        } else {
+            Some(1)
+        };
+        controls.interval = own.interval;
+        controls.is_structured = own.is_structured.unwrap_or(self.options.is_structured);
+        controls.is_paused = own.is_paused;
+        controls.is_outgoing = own.is_outgoing;
+        controls.is_draining = own.is_draining;
+        controls.replaces.clone_from(&own.replaces);
+        controls
+    }
+
+    /// An invalid object has a subscription too, which keeps its backlog and delivers nothing. `timeout_of` finds the request
+    /// timeout of the application at a URL.
+    pub(super) fn subscription(
+        &self,
+        timeout_of: impl FnOnce(&str) -> Option<Duration>,
+    ) -> Subscription {
         let object = self.object;
         let delivery = self
             .options
@@ -63,6 +85,11 @@ impl<'a> Plan<'a> {
             .as_deref()
             .cloned()
             .unwrap_or_default();
+        let timeout = object
+            .controls
+            .timeout
+            .or(self.options.has_timeout.then_some(delivery.timeout));
+        let timeout = timeout.or_else(|| timeout_of(&url(&self.destination)?));
         let is_resolving = matches!(self.dead_letter_sink, Some(Err(Verdict::NotYet(..))));
         let retention = match self.broker.filter(|broker| broker.problem.is_none()) {
             Some(broker) => BrokerSettings::read(&broker.metadata).0.retention,
@@ -77,10 +104,10 @@ impl<'a> Plan<'a> {
             subscriber: url(&self.destination)
                 .filter(|_| object.problem.is_none() && !is_resolving),
             delivery: DeliveryPolicy {
-                retries: delivery.retries,
+                retries: object.controls.retries.unwrap_or(delivery.retries),
                 backoff_delay: delivery.backoff_delay,
                 is_exponential: delivery.is_exponential,
-                timeout: delivery.timeout,
+                timeout: timeout.unwrap_or(delivery.timeout),
                 dead_letter_sink: url(&self.dead_letter_sink),
             },
             retention,
@@ -196,8 +223,6 @@ pub(super) fn quota_bytes(quota: &ResourceQuota) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use serde_json::{Value, json};
 
     use super::*;
@@ -240,7 +265,7 @@ mod tests {
             (json!({}), None, 10, None),
         ] {
             let trigger = trigger(json!({"delivery": delivery}), Value::Null);
-            let policy = plan(&trigger, broker).subscription().delivery;
+            let policy = plan(&trigger, broker).subscription(|_| None).delivery;
             assert_eq!(
                 (policy.retries, policy.dead_letter_sink.as_deref()),
                 (retries, sink)
@@ -249,9 +274,29 @@ mod tests {
     }
 
     #[test]
+    fn annotations_override_single_options_and_the_timeout_defaults_to_that_of_the_application() {
+        let seconds = Duration::from_secs;
+        for (own, of_broker, of_application, expect) in [
+            (Some(5), Some("PT7S"), Some(600), 5),
+            (None, Some("PT60S"), Some(600), 60),
+            (None, None, Some(600), 600),
+            (None, None, None, 60),
+        ] {
+            let delivery = json!({"timeout": of_broker, "format": "json", "deadLetterSink": {"uri": "http://sink"}});
+            let broker = object(Kind::Broker, json!({"delivery": delivery}), ready());
+            let mut trigger = trigger(json!({}), Value::Null);
+            (trigger.controls.timeout, trigger.controls.retries) = (own.map(seconds), Some(4));
+            let plan = plan(&trigger, Some(&broker));
+            let policy = plan.subscription(|_| of_application.map(seconds)).delivery;
+            assert_eq!((policy.timeout, policy.retries), (seconds(expect), 4));
+            assert!(policy.dead_letter_sink.is_some() && plan.controls().is_structured);
+        }
+    }
+
+    #[test]
     fn an_invalid_trigger_or_a_missing_broker_loses_no_events() {
         let invalid = trigger(json!({"delivery": {"retry": "many"}}), json!("garbage"));
-        let subscription = plan(&invalid, None).subscription();
+        let subscription = plan(&invalid, None).subscription(|_| None);
         assert_eq!(
             (subscription.uid.as_str(), subscription.subscriber),
             ("1", None)

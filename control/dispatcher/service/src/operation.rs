@@ -36,12 +36,13 @@ pub(crate) enum Operation {
     List(SubscriptionKey, usize),
     Replay(SubscriptionKey, Option<u64>),
     Delete(SubscriptionKey, Option<u64>),
+    Purge(SubscriptionKey),
 }
 
 impl Operation {
     /// Whether it may run again if its outcome is unknown. A repeated event is a duplicate, which subscribers expect after failures.
     pub(crate) fn is_repeatable(&self) -> bool {
-        !matches!(self, Self::Replay(..) | Self::Delete(..))
+        !matches!(self, Self::Replay(..) | Self::Delete(..) | Self::Purge(_))
     }
 
     pub(crate) async fn run(
@@ -62,6 +63,17 @@ impl Operation {
                 let _permit = acquire(&DEAD_LETTER_OPERATIONS, &key.name.namespace, 1)?;
                 let events = dispatcher.dead_letters(key, *limit).await?;
                 Ok(Json(Vec::from_iter(events.iter().map(Event::to_json))).into_response())
+            }
+            Self::Purge(key) => {
+                let (permit, key) = (
+                    acquire(&DEAD_LETTER_OPERATIONS, &key.name.namespace, 1)?,
+                    key.clone(),
+                );
+                let purge = async move {
+                    let _permit = permit;
+                    Ok(dispatcher.purge_backlog(&key).await?)
+                };
+                Ok(stream_reply(caller.clone(), Box::pin(purge)))
             }
             Self::Replay(key, limit) | Self::Delete(key, limit) => {
                 let permit = acquire(&DEAD_LETTER_OPERATIONS, &key.name.namespace, 1)?;

@@ -22,8 +22,14 @@ pub fn dead_letters_path(key: &SubscriptionKey) -> String {
     format!("/euston/v1/{resource}/{}/deadletters", key.name)
 }
 
+/// `DELETE` purges the backlog.
+pub fn backlog_path(key: &SubscriptionKey) -> String {
+    let (_, resource) = resource(key.kind);
+    format!("/euston/v1/{resource}/{}/backlog", key.name)
+}
+
 /// The API group and the resource.
-pub(crate) fn resource(kind: Kind) -> (&'static str, &'static str) {
+pub fn resource(kind: Kind) -> (&'static str, &'static str) {
     match kind {
         Kind::Trigger => ("eventing.knative.dev", "triggers"),
         Kind::PingSource => ("sources.knative.dev", "pingsources"),

@@ -78,6 +78,13 @@ pub fn routes(
         .mount(tailing, tail.with_state(service.clone()));
     for kind in [Kind::Trigger, Kind::PingSource] {
         let (group, resource) = resource(kind);
+        let path = format!("/euston/v1/{resource}/{{namespace}}/{{name}}/backlog");
+        let right = Right::new("delete", group, resource).subresource("backlog");
+        let route = Route::new(Method::DELETE, path, "event.purge", Access::Right(right));
+        routes = routes.mount(
+            route.flow(Flow::Long),
+            purge.with_state((service.clone(), kind)),
+        );
         for (method, suffix, action, verb) in [
             (Method::GET, "", "dead-letters.list", "get"),
             (Method::POST, "/replay", "dead-letters.replay", "update"),
@@ -150,6 +157,24 @@ async fn tail(State(service): State<Arc<Service>>, caller: Caller, head: Parts) 
     // A tail normally ends when its client leaves.
     caller.report(response.status().is_success());
     response
+}
+
+async fn purge(
+    State((service, kind)): State<(Arc<Service>, Kind)>,
+    caller: Caller,
+    head: Parts,
+) -> Response {
+    if head.uri.query().is_some_and(|query| !query.is_empty()) {
+        return failure(StatusCode::BAD_REQUEST, "a purge has no parameters");
+    }
+    let name = object(&caller);
+    service
+        .serve(
+            &caller,
+            &head,
+            Operation::Purge(SubscriptionKey { kind, name }),
+        )
+        .await
 }
 
 async fn dead_letters(
@@ -228,7 +253,7 @@ impl Service {
         if let Some(Ok(id)) = caller.audit_id().map(http::HeaderValue::try_from) {
             request.headers_mut().insert("audit-id", id);
         }
-        let has_reply = matches!(operation, Operation::Replay(..) | Operation::Delete(..));
+        let has_reply = !operation.is_repeatable();
         match self.peers.send(request).await {
             Ok(response) if has_reply && response.status().is_success() => {
                 Ok(relay_reply(caller.clone(), response.map(Body::new)))

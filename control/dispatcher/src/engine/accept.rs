@@ -1,16 +1,19 @@
 //! Accepts events: permissions, limits and filters.
 
 use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
 
 use euston_events::config::{Broker, Name, SubscriptionKey};
-use euston_events::{EVENT_BYTES_MAX, Event, Filter, Refusal, RefusalKind};
+use euston_events::{DELAY_ATTRIBUTE, EVENT_BYTES_MAX, Event, Filter, Refusal, RefusalKind};
 use euston_shares::{Ledger, Tenant};
+use jiff::SignedDuration;
 use prost::Message;
 
-use super::batch::Completion;
-use super::subscription::Lane;
+use super::batch::{Completion, Step};
+use super::subscription::{Lane, Owner};
 use super::{Engine, Id, Output};
-use crate::records::{Entry, Envelope};
+use crate::policy::millis;
+use crate::records::{Entry, Envelope, Lineage};
 
 /// The attribute that ends loops of replies, and its initial value.
 const TTL: &str = "knativebrokerttl";
@@ -26,6 +29,16 @@ const STEPS_MAX: usize = 200_000;
 const SOURCE_BYTES_MAX: u64 = 64 << 20;
 /// Replies may exceed the limits by this factor. Otherwise a full Broker could not complete its deliveries.
 const REPLY_ALLOWANCE: u64 = 2;
+/// Each Trigger may use an equal part of the Broker's limit divided by this, even if others have filled the Broker.
+const RESERVE_DIVISOR: u64 = 4;
+
+/// What a new event takes over from its producer or its cause.
+#[derive(Clone, Copy)]
+pub(super) struct Descent {
+    pub(super) ttl: u32,
+    /// That of the event that it replies to.
+    pub(super) lineage: Option<Lineage>,
+}
 
 /// Where an event comes from.
 #[derive(Clone, Copy)]
@@ -49,11 +62,13 @@ pub(crate) struct Route {
     /// Triggers by the type that their filter requires.
     by_type: HashMap<String, BTreeSet<Id>>,
     others: BTreeSet<Id>,
+    triggers: u64,
     is_observed: bool,
 }
 
 impl Route {
     pub(super) fn insert(&mut self, id: Id, filter: &Filter) {
+        self.triggers += 1;
         match filter.required_type() {
             Some(type_) => self.by_type.entry(type_.to_owned()).or_default().insert(id),
             None => self.others.insert(id),
@@ -61,6 +76,7 @@ impl Route {
     }
 
     pub(super) fn remove(&mut self, id: Id, filter: &Filter) {
+        self.triggers -= 1;
         self.others.remove(&id);
         if let Some(type_) = filter.required_type()
             && let Some(ids) = self.by_type.get_mut(type_)
@@ -79,9 +95,7 @@ impl<W> Engine<W> {
     }
 
     pub(super) fn remove_route_if_unused(&mut self, name: &Name) {
-        let is_unused = |route: &Route| {
-            route.config.is_none() && route.by_type.is_empty() && route.others.is_empty()
-        };
+        let is_unused = |route: &Route| route.config.is_none() && route.triggers == 0;
         if self.routes.get(name).is_some_and(is_unused) {
             self.routes.remove(name);
         }
@@ -101,8 +115,11 @@ impl<W> Engine<W> {
     /// Responds when the event is durable in the backlog of every matching Trigger.
     pub(crate) fn publish(&mut self, from: Producer, broker: &Name, event: Event, waiter: W) {
         let accepted = self.admit(from, broker, &event);
-        match accepted.and_then(|ttl| self.route(broker, event, ttl, 1)) {
-            Ok(()) => self.then(Completion::Respond(waiter, 0)),
+        match accepted.and_then(|descent| self.route(broker, event, descent, 1)) {
+            Ok(tenant) => self
+                .steps
+                .queue(&tenant)
+                .push_back(Step::Then(Completion::Respond(waiter, 0))),
             Err(refusal) => {
                 if let Some(route) = self.routes.get_mut(broker) {
                     route.counts[1 + usize::from(refusal.kind() != RefusalKind::Full)] += 1;
@@ -113,33 +130,30 @@ impl<W> Engine<W> {
         }
     }
 
-    /// Checks the producer, and returns the event's TTL.
-    fn admit(&self, from: Producer, broker: &Name, event: &Event) -> Result<u32, Refusal> {
+    /// Checks the producer.
+    fn admit(&self, from: Producer, broker: &Name, event: &Event) -> Result<Descent, Refusal> {
         let unavailable = |why: &str| RefusalKind::Unavailable.because(why);
-        let (namespace, ttl) = match from {
+        let (namespace, descent) = match from {
             // A subscriber may have to publish before it responds.
             Producer::User | Producer::Pod(..) if self.is_stopping && self.flights.is_empty() => {
                 return Err(unavailable("the leader is changing"));
             }
-            Producer::User => (broker.namespace.as_str(), ttl_of(event)?),
+            Producer::User => (broker.namespace.as_str(), descent_of(event)?),
             Producer::Pod(link, namespace) => {
-                let node = self.links.get(&link);
+                let node = self.links.get(&link).or(self.retired_links.get(&link));
                 if !node.is_some_and(|node| (self.runs_namespace)(node, namespace)) {
                     return Err(unavailable(
                         "the node has no pod in the producer's namespace",
                     ));
                 }
-                (namespace, ttl_of(event)?)
+                (namespace, descent_of(event)?)
             }
             Producer::Delivery(link, id) => {
                 let flight = self.flights.get(&id).filter(|flight| flight.link == link);
                 let owner = flight.and_then(|one| self.backlogs.get(&one.id)?.owner.as_ref());
                 let found = flight.zip(owner);
                 let (flight, owner) = found.ok_or_else(|| unavailable("the delivery has ended"))?;
-                (
-                    owner.key.name.namespace.as_str(),
-                    flight.ttl.saturating_sub(1),
-                )
+                (owner.key.name.namespace.as_str(), flight.descent)
             }
         };
         let config = self.routes.get(broker).and_then(|one| one.config.as_ref());
@@ -150,7 +164,7 @@ impl<W> Engine<W> {
                 "no Broker {broker} takes events from the namespace {namespace}"
             )));
         }
-        Ok(ttl)
+        Ok(descent)
     }
 
     /// Appends a reply, as [`Engine::publish`] would.
@@ -158,18 +172,20 @@ impl<W> Engine<W> {
         &mut self,
         broker: &Name,
         event: Event,
-        ttl: u32,
+        descent: Descent,
     ) -> Result<(), Refusal> {
-        self.route(broker, event, ttl, REPLY_ALLOWANCE)
+        self.route(broker, event, descent, REPLY_ALLOWANCE)
+            .map(drop)
     }
 
+    /// Returns the namespace whose steps store the event.
     fn route(
         &mut self,
         broker: &Name,
         mut event: Event,
-        ttl: u32,
+        Descent { ttl, lineage }: Descent,
         allowance: u64,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Tenant, Refusal> {
         let route = self.routes.get(broker);
         let Some((route, config)) = route.and_then(|route| Some((route, route.config.as_ref()?)))
         else {
@@ -184,55 +200,154 @@ impl<W> Engine<W> {
         if let Ok(time) = jiff::Timestamp::from_millisecond(self.now as i64) {
             event.set(ARRIVAL_TIME, time.to_string());
         }
-        let typed = event.get("type").and_then(|type_| route.by_type.get(type_));
-        let matches = |id: &Id| {
-            let owner = self.backlogs.get(id).and_then(|one| one.owner.as_ref());
-            owner.is_some_and(|owner| owner.config.filter.matches(&event))
-        };
-        let candidates = typed.into_iter().flatten().chain(&route.others);
-        let ids: Vec<Id> = candidates.copied().filter(matches).collect();
-        let stored_at = self.now;
+        let lineage = lineage.map(|cause| self.loops.next(cause)).transpose()?;
+        let delay = take_delay(&mut event)?;
+        let ids = self.matching(route, &event);
+        if delay > 0 {
+            self.check_delay(delay, &ids)?;
+        }
         let envelope = Envelope {
-            stored_at,
+            stored_at: self.now,
             ttl,
             event,
+            due: if delay > 0 {
+                self.now.saturating_add(delay)
+            } else {
+                0
+            },
+            lineage,
+            ..Envelope::default()
         };
         let entry = Entry::new(&envelope);
         let bytes = entry.length() * ids.len() as u64;
-        let limit = config.backlog_bytes_max.saturating_mul(allowance);
-        if bytes > 0 && route.bytes + bytes > limit {
-            return Err(RefusalKind::Full.because(format!(
-                "the Broker {broker} is full: its Triggers' backlogs and dead letters have {} of {} bytes",
-                route.bytes, config.backlog_bytes_max
-            )));
+        let limit = config.backlog_bytes_max;
+        if route.bytes + bytes > limit.saturating_mul(allowance) {
+            self.check_reserves((broker, route, limit), &ids, entry.length())?;
         }
-        self.check_capacity(&broker.namespace, bytes, allowance)?;
+        let tenant = Tenant::namespace(&*broker.namespace);
+        self.check_capacity(&tenant, bytes, allowance)?;
         let is_observed = route.is_observed;
         for id in ids {
-            self.append(id, Lane::Events, entry.clone(), None);
+            let delayed = self.backlogs.get(&id).filter(|_| delay > 0);
+            let lane = delayed.map_or(Lane::Events, |one| {
+                Lane::Delay(one.delays.first_hold(delay))
+            });
+            self.append(id, lane, entry.clone(), None);
         }
         if let Some(route) = self.routes.get_mut(broker) {
             route.counts[0] += 1;
         }
-        if is_observed {
-            self.then(Completion::Observe(broker.clone(), envelope.event));
+        if let Some(lineage) = lineage {
+            self.loops.record(lineage);
         }
-        Ok(())
+        if is_observed {
+            let observe = Completion::Observe(broker.clone(), envelope.event);
+            self.steps.queue(&tenant).push_back(Step::Then(observe));
+        }
+        Ok(tenant)
+    }
+
+    pub(super) fn owner(&self, id: Id) -> Option<&Owner> {
+        self.backlogs.get(&id)?.owner.as_ref()
+    }
+
+    /// The Triggers that get an event.
+    fn matching(&self, route: &Route, event: &Event) -> Vec<Id> {
+        let typed = event.get("type").and_then(|type_| route.by_type.get(type_));
+        let candidates = typed.into_iter().flatten().chain(&route.others);
+        let mut all = Vec::from_iter(candidates.filter_map(|id| {
+            let owner = self
+                .owner(*id)
+                .filter(|owner| !owner.config.controls.is_draining)?;
+            owner.config.filter.matches(event).then_some((*id, owner))
+        }));
+        if all
+            .iter()
+            .any(|(_, owner)| !owner.config.controls.replaces.is_empty())
+        {
+            let mut kept = BTreeSet::from_iter(all.iter().map(|(_, owner)| &owner.key.name.name));
+            // One at a time, so that one of the Triggers that replace each other is left.
+            all.retain(|(_, owner)| {
+                let name = &owner.key.name.name;
+                kept.remove(name);
+                !owner
+                    .config
+                    .controls
+                    .replaces
+                    .iter()
+                    .any(|old| kept.contains(old))
+                    && kept.insert(name)
+            });
+        }
+        all.into_iter().map(|(id, _)| id).collect()
+    }
+
+    fn check_delay(&self, delay: u64, ids: &[Id]) -> Result<(), Refusal> {
+        let retentions = ids
+            .iter()
+            .filter_map(|id| Some(self.owner(*id)?.config.retention));
+        let why = match retentions.min() {
+            Some(max) if delay > millis(max) => format!(
+                "the delay exceeds the Broker's retention time of {} s",
+                max.as_secs()
+            ),
+            _ if !self.can_delay => {
+                "events cannot be delayed until every server is upgraded".to_owned()
+            }
+            _ => return Ok(()),
+        };
+        Err(RefusalKind::Invalid.because(why))
+    }
+
+    /// Admits an entry to a full Broker if it fits the reserves of its Triggers.
+    fn check_reserves(
+        &self,
+        (broker, route, limit): (&Name, &Route, u64),
+        ids: &[Id],
+        length: u64,
+    ) -> Result<(), Refusal> {
+        let used = |id: &Id| Some((self.owner(*id)?.counted, *id));
+        let reserve = limit / RESERVE_DIVISOR / route.triggers.max(1);
+        let largest = ids.iter().filter_map(used).max();
+        let Some(mut largest) = largest.filter(|(bytes, _)| bytes + length > reserve) else {
+            return Ok(());
+        };
+        if 2 * largest.0 < route.bytes {
+            let all = route.by_type.values().flatten().chain(&route.others);
+            largest = all.filter_map(used).max().unwrap_or(largest);
+        }
+        let cause = self.backlogs.get(&largest.1).zip(self.owner(largest.1));
+        let cause = cause.map(|(backlog, owner)| {
+            format!(
+                "; the Trigger {} has {}, in {} events and {} dead letters",
+                owner.key.name.name,
+                owner.counted,
+                backlog.count(),
+                backlog.dead_letters.count()
+            )
+        });
+        Err(RefusalKind::Full.because(format!(
+            "the Broker {broker} is full: its Triggers' backlogs and dead letters have {} of {limit} bytes{}",
+            route.bytes, cause.unwrap_or_default()
+        )))
     }
 
     /// One event for many Triggers can exceed the whole budget, so a namespace may always queue a little.
-    fn has_share(&self, namespace: &str, allowance: u64) -> bool {
-        let tenant = Tenant::namespace(namespace);
-        let (queued, _) = self.step_bytes.held(&tenant);
+    pub(super) fn has_share(&self, tenant: &Tenant, allowance: u64) -> bool {
+        let (queued, _) = self.step_bytes.held(tenant);
         let assured = match allowance {
             1 => STEP_BYTES_ASSURED,
             _ => STEP_BYTES_MAX * allowance as usize,
         };
-        queued < assured || self.step_bytes.admits(&tenant, 1)
+        queued < assured || self.step_bytes.admits(tenant, 1)
     }
 
     /// Whether `bytes` more are within the share of a namespace that has `used`.
     fn fits_disk(&self, used: u64, bytes: u64) -> bool {
+        // Spares most events the allocations below.
+        if used.saturating_add(2 * bytes) <= self.free_bytes {
+            return true;
+        }
         let tenant = Tenant::namespace("");
         let mut disk = Ledger::new(used.saturating_add(self.free_bytes) as usize, 0);
         disk.add(&tenant, used as usize);
@@ -245,7 +360,8 @@ impl<W> Engine<W> {
         self.fits_disk(most.unwrap_or(0), STEP_BYTES_MAX as u64)
     }
 
-    fn check_capacity(&self, namespace: &str, bytes: u64, allowance: u64) -> Result<(), Refusal> {
+    fn check_capacity(&self, tenant: &Tenant, bytes: u64, allowance: u64) -> Result<(), Refusal> {
+        let namespace = tenant.namespace_name().unwrap_or_default();
         let used = self.namespace_bytes.get(namespace).copied().unwrap_or(0);
         let quota = self.quotas.get(namespace).copied().unwrap_or(u64::MAX);
         if bytes > 0 && used + bytes > quota.saturating_mul(allowance) {
@@ -255,8 +371,8 @@ impl<W> Engine<W> {
         } else if bytes > 0 && !self.fits_disk(used, bytes) {
             Err(RefusalKind::Full
                 .because("a server has no disk space for more events of this namespace"))
-        } else if !self.has_share(namespace, allowance)
-            || self.steps.len() > STEPS_MAX * allowance as usize
+        } else if !self.has_share(tenant, allowance)
+            || self.steps.count(tenant) > STEPS_MAX * allowance as usize
         {
             Err(RefusalKind::Unavailable.because("too many events wait for the data log"))
         } else {
@@ -273,7 +389,7 @@ impl<W> Engine<W> {
         waiter: W,
     ) {
         match self.append_for_source(key, sequence, event) {
-            Ok(()) => self.then(Completion::Respond(waiter, 0)),
+            Ok(id) => self.then(id, Completion::Respond(waiter, 0)),
             Err(refusal) => self
                 .outputs
                 .push_back(Output::Respond(waiter, Err(refusal))),
@@ -285,22 +401,29 @@ impl<W> Engine<W> {
         key: &SubscriptionKey,
         sequence: u64,
         event: Event,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Id, Refusal> {
         let id = self.id_of(key)?;
+        if self
+            .owner(id)
+            .is_some_and(|owner| owner.config.controls.is_draining)
+        {
+            return Err(RefusalKind::Invalid.because("it is draining"));
+        }
         check_size(&event, EVENT_BYTES_MAX)?;
         let entry = Entry::new(&Envelope {
             stored_at: self.now,
             ttl: TTL_MAX,
             event,
+            ..Envelope::default()
         });
         let used = self.backlogs.get(&id).map_or(0, |backlog| backlog.bytes());
         if used + entry.length() > SOURCE_BYTES_MAX {
             let why = format!("its backlog and dead letters have {used} bytes");
             return Err(RefusalKind::Full.because(why));
         }
-        self.check_capacity(&key.name.namespace, entry.length(), 1)?;
+        self.check_capacity(&Tenant::namespace(&*key.name.namespace), entry.length(), 1)?;
         self.append(id, Lane::Events, entry, Some(sequence));
-        Ok(())
+        Ok(id)
     }
 }
 
@@ -308,10 +431,27 @@ pub(crate) fn no_broker(broker: &Name) -> Refusal {
     RefusalKind::NotFound.because(format!("the Broker {broker} does not exist"))
 }
 
-fn ttl_of(event: &Event) -> Result<u32, Refusal> {
+fn descent_of(event: &Event) -> Result<Descent, Refusal> {
     let ttl = event.get(TTL).map_or(Ok(TTL_MAX.into()), str::parse::<i64>);
     let ttl = ttl.map_err(|_| RefusalKind::Invalid.because(format!("{TTL} is not an integer")))?;
-    Ok(ttl.clamp(0, TTL_MAX.into()) as u32)
+    Ok(Descent {
+        ttl: ttl.clamp(0, TTL_MAX.into()) as u32,
+        lineage: None,
+    })
+}
+
+/// Removes the delay, so that it does not apply again if the subscriber passes the event on.
+fn take_delay(event: &mut Event) -> Result<u64, Refusal> {
+    let Some(text) = event.attributes.remove(DELAY_ATTRIBUTE) else {
+        return Ok(0);
+    };
+    let seconds = text.parse().map(Duration::from_secs);
+    let delay = seconds.or_else(|_| text.parse::<SignedDuration>().and_then(Duration::try_from));
+    delay.map(millis).map_err(|_| {
+        RefusalKind::Invalid.because(format!(
+            "{DELAY_ATTRIBUTE} must be a number of seconds, or a duration such as 1h30m"
+        ))
+    })
 }
 
 fn check_size(event: &Event, bytes_max: usize) -> Result<(), Refusal> {

@@ -1,15 +1,18 @@
-//! Collects changes into commits, one at a time. All events that arrive during a commit share the next one.
+//! Collects changes into commits, one at a time. All events that arrive during a commit share the next one, in which
+//! the namespaces take turns.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use euston_data_log::EventChanges;
 use euston_events::Event;
 use euston_events::config::Name;
 use euston_shares::Tenant;
 use prost::Message;
+use rand::Rng;
 
 use super::subscription::{Backlog, Lane};
 use super::{Engine, Id, Output};
+use crate::queue::Queue;
 use crate::records::{self, Entry};
 
 /// Below the data log's limit for a transaction.
@@ -20,6 +23,10 @@ const COMMIT_SUBSCRIPTIONS_MAX: usize = 256;
 const RESULT_BYTES_MAX: usize = 256 << 10;
 /// How long results of deliveries wait for a commit with new events. A crash repeats the deliveries of about this time.
 const RESULT_DELAY: u64 = 50;
+/// The bytes and subscriptions after which a namespace's turn ends.
+const TURN_MAX: (usize, usize) = (256 << 10, 32);
+/// For this time after two namespaces have written, each gets one turn per commit, so that none waits for a large commit.
+const CONTENDED_FOR: u64 = 2000;
 
 /// The memory of a step with this entry. The fixed part also bounds their number.
 fn step_bytes(entry: &Entry) -> usize {
@@ -28,9 +35,9 @@ fn step_bytes(entry: &Entry) -> usize {
 
 pub(super) enum Step<W> {
     /// With a sequence number, the entry is dropped unless that is a new one.
-    Append(Id, Lane, Entry, Option<u64>, Tenant),
+    Append(Id, Lane, Entry, Option<u64>),
     Save(Id),
-    /// Happens when all earlier steps are durable.
+    /// Happens when all earlier steps of its namespace are durable.
     Then(Completion<W>),
 }
 
@@ -70,7 +77,7 @@ impl Selection {
         let mut bytes = self.bytes + entry_bytes;
         if !self.ids.contains(&id) {
             bytes += 2 * backlog.name.len();
-            bytes += backlog.events.record_bytes_max() + backlog.dead_letters.record_bytes_max();
+            bytes += backlog.queues().map(Queue::record_bytes_max).sum::<usize>();
             if self.ids.len() == COMMIT_SUBSCRIPTIONS_MAX {
                 return false;
             }
@@ -93,28 +100,58 @@ impl<W> Engine<W> {
     }
 
     pub(super) fn append(&mut self, id: Id, lane: Lane, entry: Entry, sequence: Option<u64>) {
-        if let Some(backlog) = self.backlogs.get_mut(&id) {
-            backlog.queue(lane).reserve(&entry);
-            backlog.used_at = self.now;
-            let owner = backlog.owner.as_ref();
-            let namespace = owner.map(|owner| &*owner.key.name.namespace);
-            let tenant = namespace.map_or(Tenant::CLUSTER, Tenant::namespace);
-            self.step_bytes.add(&tenant, step_bytes(&entry));
-            self.steps
-                .push_back(Step::Append(id, lane, entry, sequence, tenant));
-            self.count_bytes(id, Backlog::bytes);
+        let Some(backlog) = self.backlogs.get_mut(&id) else {
+            return;
+        };
+        let queue = match lane {
+            Lane::Events => &mut backlog.events,
+            Lane::DeadLetters => &mut backlog.dead_letters,
+            Lane::Delay(hold) => backlog
+                .delays
+                .0
+                .entry(hold)
+                .or_insert_with(|| Queue::new(self.random.random())),
+        };
+        queue.reserve(&entry);
+        backlog.used_at = self.now;
+        self.step_bytes.add(&backlog.tenant, step_bytes(&entry));
+        self.push_step(id, Step::Append(id, lane, entry, sequence));
+        self.count_bytes(id, Backlog::bytes);
+    }
+
+    /// Drops the entries that wait for a commit, except for dead letters.
+    pub(super) fn cancel_appends(&mut self, id: Id) {
+        let Some(backlog) = self.backlogs.get_mut(&id) else {
+            return;
+        };
+        self.steps.queue(&backlog.tenant).retain(|step| match step {
+            Step::Append(of, lane, entry, _) if *of == id && *lane != Lane::DeadLetters => {
+                self.step_bytes.remove(&backlog.tenant, step_bytes(entry));
+                if let Some(queue) = backlog.queue(*lane) {
+                    queue.unreserve(entry);
+                }
+                false
+            }
+            _ => true,
+        });
+    }
+
+    /// Adds a step for the namespace of a subscription.
+    pub(super) fn push_step(&mut self, id: Id, step: Step<W>) {
+        if let Some(backlog) = self.backlogs.get(&id) {
+            self.steps.queue(&backlog.tenant).push_back(step);
         }
     }
 
-    pub(super) fn then(&mut self, completion: Completion<W>) {
-        self.steps.push_back(Step::Then(completion));
+    pub(super) fn then(&mut self, id: Id, completion: Completion<W>) {
+        self.push_step(id, Step::Then(completion));
     }
 
     /// When to call [`Engine::begin_commit`]; `None` if there is nothing to write or a commit is in progress.
     pub(crate) fn next_commit(&self) -> Option<u64> {
         match self.dirty.front() {
             _ if self.committing.is_some() => None,
-            _ if !self.steps.is_empty() => Some(0),
+            _ if self.steps.tenants() > 0 => Some(0),
             Some(_) if self.is_stopping => Some(0),
             first => first.map(|(_, since)| since + RESULT_DELAY),
         }
@@ -129,23 +166,20 @@ impl<W> Engine<W> {
     pub(crate) fn begin_commit(&mut self) -> EventChanges {
         let (mut selection, mut completions) = (Selection::default(), Vec::new());
         self.select_dirty(&mut selection, RESULT_BYTES_MAX);
-        while let Some(step) = self.steps.front() {
-            let (id, bytes) = match step {
-                Step::Append(id, _, entry, ..) => (Some(*id), entry.bytes.len()),
-                Step::Save(id) => (Some(*id), 0),
-                Step::Then(_) => (None, 0),
-            };
-            if let Some((id, backlog)) = id.and_then(|id| Some((id, self.backlogs.get(&id)?)))
-                && !selection.add(id, backlog, bytes, COMMIT_BYTES_MAX)
-            {
-                break;
+        let mut turns = self.steps.tenants();
+        while (turns > 0 || self.now >= self.last_turn.1 + CONTENDED_FOR)
+            && let Some((tenant, mut steps)) = self.steps.begin()
+        {
+            if tenant != self.last_turn.0 {
+                self.last_turn = (tenant.clone(), self.now);
             }
-            match self.steps.pop_front() {
-                Some(Step::Append(id, lane, entry, sequence, tenant)) => {
-                    self.step_bytes.remove(&tenant, step_bytes(&entry));
-                    self.stage(id, lane, entry, sequence);
-                }
-                step => completions.extend(step.and_then(Step::into_completion)),
+            let before = steps.len();
+            self.take_turn(&tenant, &mut steps, &mut selection, &mut completions);
+            let was_served = steps.len() < before;
+            self.steps.end(tenant, steps, was_served);
+            turns = turns.saturating_sub(1);
+            if !was_served {
+                break;
             }
         }
         self.select_dirty(&mut selection, COMMIT_BYTES_MAX);
@@ -155,6 +189,39 @@ impl<W> Engine<W> {
         }
         self.committing = Some((selection.ids.into_iter().collect(), completions));
         changes
+    }
+
+    fn take_turn(
+        &mut self,
+        tenant: &Tenant,
+        steps: &mut VecDeque<Step<W>>,
+        selection: &mut Selection,
+        completions: &mut Vec<Completion<W>>,
+    ) {
+        let end = (
+            selection.bytes + TURN_MAX.0,
+            selection.ids.len() + TURN_MAX.1,
+        );
+        while let Some(step) = steps.front() {
+            let (id, bytes) = match step {
+                Step::Append(id, _, entry, _) => (Some(*id), entry.bytes.len()),
+                Step::Save(id) => (Some(*id), 0),
+                Step::Then(_) => (None, 0),
+            };
+            let is_over = selection.bytes >= end.0 || selection.ids.len() >= end.1;
+            if let Some((id, backlog)) = id.and_then(|id| Some((id, self.backlogs.get(&id)?)))
+                && (is_over || !selection.add(id, backlog, bytes, COMMIT_BYTES_MAX))
+            {
+                return;
+            }
+            match steps.pop_front() {
+                Some(Step::Append(id, lane, entry, sequence)) => {
+                    self.step_bytes.remove(tenant, step_bytes(&entry));
+                    self.stage(id, lane, entry, sequence);
+                }
+                step => completions.extend(step.and_then(Step::into_completion)),
+            }
+        }
     }
 
     fn select_dirty(&mut self, selection: &mut Selection, bytes_max: usize) {
@@ -174,10 +241,12 @@ impl<W> Engine<W> {
             return;
         };
         if sequence.is_some_and(|sequence| sequence <= backlog.sequence) {
-            return backlog.queue(lane).unreserve(&entry);
+            return backlog.events.unreserve(&entry);
         }
         backlog.sequence = sequence.unwrap_or(backlog.sequence);
-        backlog.queue(lane).stage(entry);
+        if let Some(queue) = backlog.queue(lane) {
+            queue.stage(entry);
+        }
     }
 
     fn save(&mut self, id: Id, changes: &mut EventChanges) {
@@ -188,8 +257,9 @@ impl<W> Engine<W> {
         if is_deleted {
             backlog.events.clear();
             backlog.dead_letters.clear();
+            backlog.delays.0.values_mut().for_each(Queue::clear);
         }
-        let record = backlog.save(&mut changes.files);
+        let record = backlog.save(&mut changes.files, self.can_delay);
         let mut write = |name: String, record: Option<Vec<u8>>| {
             // An object can return with its UID, from a backup of the API. Its new record replaces the deletion of the old one.
             match changes.records.iter_mut().find(|(known, _)| *known == name) {
@@ -215,8 +285,13 @@ impl<W> Engine<W> {
         let mut ids: BTreeSet<Id> = ids.into_iter().collect();
         for id in &ids {
             if let Some(backlog) = self.backlogs.get_mut(id) {
-                backlog.events.commit(backlog.window.buffer_bytes());
+                backlog.events.commit(backlog.pace.window.buffer_bytes());
                 backlog.dead_letters.commit(0);
+                backlog
+                    .delays
+                    .0
+                    .values_mut()
+                    .for_each(|queue| queue.commit(0));
                 backlog.is_stored = true;
             }
         }
@@ -238,8 +313,8 @@ impl<W> Engine<W> {
     }
 
     pub(super) fn complete(&mut self, id: Id, lane: Lane, offset: u64) {
-        if let Some(backlog) = self.backlogs.get_mut(&id) {
-            backlog.queue(lane).complete(offset);
+        if let Some(queue) = self.backlogs.get_mut(&id).and_then(|one| one.queue(lane)) {
+            queue.complete(offset);
             self.mark_dirty(id);
         }
     }

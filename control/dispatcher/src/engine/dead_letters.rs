@@ -4,15 +4,13 @@ use std::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use euston_events::config::{Subscription, SubscriptionKey};
+use euston_events::config::SubscriptionKey;
 use euston_events::{Event, Refusal, RefusalKind};
 
 use super::accept::TTL_MAX;
 use super::batch::{Completion, Step};
-use super::deliver::expiry;
-use super::subscription::{Drain, Failure, Lane};
-use super::{Engine, Id, Output, ReadId};
-use crate::policy::TAKEN_MAX;
+use super::subscription::{Config, Drain, Failure, Lane};
+use super::{Engine, Id, Output};
 use crate::records::{Entry, Envelope, Part};
 
 const DESTINATION: &str = "knativeerrordest";
@@ -22,6 +20,7 @@ const DATA: &str = "knativeerrordata";
 const NO_RESPONSE: u32 = 500;
 /// The size of a read, and of the entries that are being replayed.
 const CHUNK_BYTES: u64 = 512 << 10;
+const CHUNK_ENTRIES: usize = 1000;
 const URL_CHARS_MAX: usize = 1024;
 const MESSAGE_CHARS_MAX: usize = 200;
 
@@ -74,7 +73,7 @@ impl<W> Engine<W> {
         backlog.counts.dead_letter += 1;
         failure.describe_in(&mut event);
         self.move_to(id, Lane::DeadLetters, event);
-        self.then(Completion::Complete(id, Lane::Events, offset));
+        self.then(id, Completion::Complete(id, Lane::Events, offset));
         Some(())
     }
 
@@ -83,6 +82,7 @@ impl<W> Engine<W> {
             stored_at: self.now,
             ttl: TTL_MAX,
             event,
+            ..Envelope::default()
         };
         self.append(id, lane, Entry::new(&envelope), None);
     }
@@ -119,26 +119,26 @@ impl<W> Engine<W> {
         self.advance(id);
     }
 
-    pub(super) fn advance_dead_letters(&mut self, id: Id, config: &Subscription) -> Option<()> {
+    pub(super) fn advance_dead_letters(&mut self, id: Id, config: &Config) -> Option<()> {
         while self.dispose_next(id, config).is_some() {}
         let backlog = self.backlogs.get_mut(&id)?;
         let is_idle = backlog.dead_letters.taken_count() == 0;
         let drain = backlog.drain.take_if(|drain| drain.left == 0 && is_idle)?;
-        self.steps.push_back(Step::Save(id));
-        self.then(Completion::Respond(drain.waiter, drain.total));
+        self.push_step(id, Step::Save(id));
+        self.then(id, Completion::Respond(drain.waiter, drain.total));
         Some(())
     }
 
     /// Entries complete in order, because none expires during a replay.
-    fn dispose_next(&mut self, id: Id, config: &Subscription) -> Option<()> {
+    fn dispose_next(&mut self, id: Id, config: &Config) -> Option<()> {
         let backlog = self.backlogs.get_mut(&id)?;
         let (queue, lane) = (&mut backlog.dead_letters, Lane::DeadLetters);
         let is_wanted = match &backlog.drain {
             Some(drain) => drain.left > 0,
-            None => expiry(config, queue.oldest_unread()?) <= self.now,
+            None => config.expiry(queue.oldest_unread()?) <= self.now,
         };
         let (count, bytes) = queue.active();
-        if !is_wanted || count >= TAKEN_MAX || bytes >= CHUNK_BYTES {
+        if !is_wanted || count >= CHUNK_ENTRIES || bytes >= CHUNK_BYTES {
             return None;
         }
         let Some((offset, entry)) = queue.take() else {
@@ -148,8 +148,8 @@ impl<W> Engine<W> {
             } else {
                 CHUNK_BYTES / 32
             };
-            let (parts, offset) = (queue.begin_read(bytes)?, None);
-            let read = ReadId { id, lane, offset };
+            let parts = queue.begin_read(bytes)?;
+            let read = backlog.read_id(id, lane);
             self.outputs.push_back(Output::Read(read, parts));
             return None;
         };
@@ -168,7 +168,7 @@ impl<W> Engine<W> {
             }
             self.move_to(id, Lane::Events, event);
         }
-        self.then(Completion::Complete(id, lane, offset));
+        self.then(id, Completion::Complete(id, lane, offset));
         Some(())
     }
 }

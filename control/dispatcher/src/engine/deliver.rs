@@ -1,50 +1,55 @@
-//! Delivers events: attempts, retries, replies and dead letter sinks.
+//! Starts deliveries: limits, links and timers.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use euston_events::config::Subscription;
-use euston_events::link::{Deliver, Delivered};
-use euston_events::{Event, RefusalKind};
+use euston_events::link::{Deliver, Delivered, Role};
 use rand::Rng;
 
-use super::batch::Completion;
-use super::subscription::{Backlog, Failure, Lane};
+use super::accept::Descent;
+use super::subscription::{Backlog, Config, Failure, Lane};
 use super::{Engine, Id, Output, ReadId};
-use crate::policy::{self, TAKEN_MAX, Verdict, millis};
-use crate::records::{Entry, Envelope};
+use crate::pace::Start;
+use crate::policy::{TAKEN_MAX, millis};
+use crate::records::{Entry, Lineage};
 
-/// A subscription starts no delivery while it has this many bytes in flight.
+/// A subscription starts no delivery while it has this many bytes in flight. Every namespace may have as many.
 const ACTIVE_BYTES_MAX: u64 = 4 << 20;
-/// Above these totals, each subscription is limited to [`REDUCED`].
-const FLIGHTS_MAX: (usize, u64) = (20_000, 64 << 20);
+/// Of all deliveries. The subscriptions of a namespace that has used its share are limited to [`REDUCED`].
+pub(super) const FLIGHT_BYTES_MAX: usize = 64 << 20;
+/// Counted for each delivery beside its event, which also bounds their number.
+const FLIGHT_BYTES: usize = 3 << 10;
 const REDUCED: (usize, u64) = (8, 256 << 10);
-/// The pause after an attempt that does not count, between checks of a link, and while a subscription is blocked.
+/// The pause between checks of a link, and while a subscription is blocked.
 const PAUSE: u64 = 1000;
+/// A delivery up to this long ends during a stop.
+pub(super) const QUICK: u64 = 1000;
 /// The pause after a failed read.
 const READ_PAUSE: u64 = 5000;
-/// How much later than its timeout a node may report on a delivery.
-const REPORT_GRACE: u64 = 15_000;
+/// How much later than its timeout a node may report on a delivery, which may first wait 65 s for a pod.
+const REPORT_GRACE: u64 = 80_000;
+const REPORT_CHECK: u64 = 15_000;
 /// The last file of an empty queue is removed after this time.
 const TRIM_AFTER: u64 = 30_000;
-const DETAIL_BYTES_MAX: usize = 1024;
-const TRACE_CONTEXT: [&str; 2] = ["traceparent", "tracestate"];
 
 /// A delivery in progress.
 pub(super) struct Flight {
     pub(super) id: Id,
     pub(super) link: u64,
-    pub(super) ttl: u32,
-    offset: u64,
-    entry: Entry,
-    url: String,
-    began: u64,
-    timeout: u64,
+    /// For its reply.
+    pub(super) descent: Descent,
+    pub(super) offset: u64,
+    pub(super) entry: Entry,
+    /// When the event's retention time ends.
+    pub(super) expiry: u64,
+    pub(super) url: String,
+    pub(super) start: Start,
+    pub(super) timeout: u64,
 }
 
 impl Flight {
-    pub(super) fn length(&self) -> u64 {
-        self.entry.length()
+    pub(super) fn bytes(&self) -> usize {
+        self.entry.bytes.len() + FLIGHT_BYTES
     }
 }
 
@@ -62,7 +67,13 @@ impl<W> Engine<W> {
         }
     }
 
+    /// The link gets no further deliveries.
+    pub(crate) fn retire_link(&mut self, link: u64) {
+        self.retired_links.extend(self.links.remove_entry(&link));
+    }
+
     pub(crate) fn remove_link(&mut self, link: u64) {
+        self.retired_links.remove(&link);
         self.links.remove(&link);
         self.abandon(|flight| flight.link == link);
     }
@@ -70,8 +81,10 @@ impl<W> Engine<W> {
     pub(super) fn abandon_late_flights(&mut self) {
         let now = self.now;
         if now >= self.flights_checked_until {
-            self.flights_checked_until = now + REPORT_GRACE;
-            self.abandon(|flight| now > flight.began.saturating_add(flight.timeout) + REPORT_GRACE);
+            self.flights_checked_until = now + REPORT_CHECK;
+            self.abandon(|flight| {
+                now > flight.start.at.saturating_add(flight.timeout) + REPORT_GRACE
+            });
         }
     }
 
@@ -90,11 +103,11 @@ impl<W> Engine<W> {
             is_postponed: true,
             ..Delivered::default()
         };
-        self.delivered(link, result);
+        self.delivered(link, result, None);
     }
 
-    fn config(&self, id: Id) -> Option<Arc<Subscription>> {
-        Some(self.backlogs.get(&id)?.owner.as_ref()?.config.clone())
+    pub(super) fn config(&self, id: Id) -> Option<Arc<Config>> {
+        Some(self.owner(id)?.config.clone())
     }
 
     /// Starts what a subscription can do now, and sets its timer.
@@ -105,6 +118,7 @@ impl<W> Engine<W> {
         let is_paused = |backlog: &Backlog<W>| self.now < backlog.paused_until;
         if !self.is_stopping && !self.backlogs.get(&id).is_some_and(is_paused) {
             while self.start_next(id, &config).is_some() {}
+            self.advance_delays(id);
             self.advance_dead_letters(id, &config);
         }
         self.trim(id);
@@ -113,56 +127,94 @@ impl<W> Engine<W> {
         self.set_timer(id, &config);
     }
 
-    fn can_deliver(&self, config: &Subscription) -> bool {
-        config.subscriber.is_some() && !self.links.is_empty()
+    /// When a subscription may start a delivery; `None` until something else changes.
+    fn next_start(&self, backlog: &Backlog<W>, config: &Config) -> Option<u64> {
+        let is_open =
+            config.delivers() && !self.links.is_empty() && (backlog.is_quick || !self.is_finishing);
+        backlog
+            .pace
+            .next_start(backlog.in_flight(), &config.controls)
+            .filter(|_| is_open)
     }
 
-    fn start_next(&mut self, id: Id, config: &Subscription) -> Option<()> {
-        let (now, can_deliver) = (self.now, self.can_deliver(config));
-        let is_ready = |since: u64| can_deliver || expiry(config, since) <= now;
-        let backlog = self.backlogs.get_mut(&id)?;
-        let limit = match self.flights.len() > FLIGHTS_MAX.0 || self.flight_bytes > FLIGHTS_MAX.1 {
-            true => REDUCED,
-            false => (backlog.window.size, ACTIVE_BYTES_MAX),
+    fn has_memory(&self, backlog: &Backlog<W>) -> bool {
+        let ((count, bytes), tenant) = (backlog.events.active(), &backlog.tenant);
+        let has_share = || {
+            self.flight_bytes.held(tenant).0 < ACTIVE_BYTES_MAX as usize
+                || self.flight_bytes.admits(tenant, 1)
         };
-        let (events, lane) = (&mut backlog.events, Lane::Events);
-        let (count, bytes) = events.active();
-        if count >= limit.0 || bytes >= limit.1 || !is_ready(events.oldest()?) {
+        (count < REDUCED.0 && bytes < REDUCED.1) || (bytes < ACTIVE_BYTES_MAX && has_share())
+    }
+
+    /// Whether a stop would now interrupt a delivery.
+    pub(crate) fn has_long_flights(&self) -> bool {
+        let is_quick = |id| self.backlogs.get(id).is_some_and(|one| one.is_quick);
+        self.flights
+            .values()
+            .any(|one| self.now > one.start.at + QUICK || !is_quick(&one.id))
+    }
+
+    fn start_next(&mut self, id: Id, config: &Config) -> Option<()> {
+        let (now, backlog) = (self.now, self.backlogs.get(&id)?);
+        let (events, in_flight) = (&backlog.events, backlog.in_flight());
+        let may_start = self.next_start(backlog, config).is_some_and(|at| at <= now);
+        let is_expired = |since| config.expiry(since) <= now;
+        let due = events.first_due(now).map(|one| one.stored_at);
+        let due = due.filter(|since| may_start || is_expired(*since));
+        let since = due.or(events
+            .oldest_unread()
+            .filter(|_| events.taken_count() < TAKEN_MAX))?;
+        if !(may_start || is_expired(since)) || !self.has_memory(backlog) {
             return None;
         }
-        if let Some((offset, parts)) = events.take_due(now) {
-            let offset = Some(offset);
-            let read = ReadId { id, lane, offset };
+        let backlog = self.backlogs.get_mut(&id)?;
+        let (mut read, bytes) = (
+            backlog.read_id(id, Lane::Events),
+            backlog.pace.window.buffer_bytes(),
+        );
+        let mut start = || match is_expired(since) {
+            true => Start::unpaced(now),
+            false => backlog.pace.start(now, in_flight, &config.controls),
+        };
+        if due.is_some() {
+            let (offset, parts) = backlog.events.take_due(now)?;
+            read.taken = Some((offset, start()));
             self.outputs.push_back(Output::Read(read, parts));
             return Some(());
         }
-        if events.taken_count() >= TAKEN_MAX || !is_ready(events.oldest_unread()?) {
-            return None;
-        }
-        let Some((offset, entry)) = events.take() else {
-            let parts = events.begin_read(backlog.window.buffer_bytes())?;
-            let offset = None;
-            let read = ReadId { id, lane, offset };
+        let Some((offset, entry)) = backlog.events.take() else {
+            let parts = backlog.events.begin_read(bytes)?;
             self.outputs.push_back(Output::Read(read, parts));
             return None;
         };
-        self.attempt(id, offset, entry, config)
+        let taken = (offset, start());
+        self.attempt(id, taken, entry, config)
     }
 
     /// Takes the result of an [`Output::Read`].
     pub(crate) fn read(&mut self, read: ReadId, result: Result<Bytes, String>) {
-        let ReadId { id, lane, offset } = read;
+        let ReadId {
+            id,
+            lane,
+            purges,
+            taken,
+        } = read;
         let (Some(config), Some(backlog)) = (self.config(id), self.backlogs.get_mut(&id)) else {
             return;
         };
+        if purges != backlog.purges && lane != Lane::DeadLetters {
+            return;
+        }
         let mut bytes = result.clone().unwrap_or_default();
-        let is_valid = match offset.map(|offset| (offset, Entry::split_off(&mut bytes))) {
-            None => backlog.queue(lane).end_read(bytes),
-            Some((offset, Ok(entry))) => {
-                self.attempt(id, offset, entry, &config);
+        let is_valid = match taken.map(|taken| (taken, Entry::split_off(&mut bytes))) {
+            None => backlog
+                .queue(lane)
+                .is_none_or(|queue| queue.end_read(bytes)),
+            Some((taken, Ok(entry))) => {
+                self.attempt(id, taken, entry, &config);
                 true
             }
-            Some((offset, Err(_))) => {
+            Some(((offset, _), Err(_))) => {
                 backlog.events.wait(offset, self.now);
                 false
             }
@@ -175,20 +227,31 @@ impl<W> Engine<W> {
     }
 
     /// Sends an active entry to the subscriber or the dead letter sink, or makes it a dead letter.
-    fn attempt(&mut self, id: Id, offset: u64, entry: Entry, config: &Subscription) -> Option<()> {
+    pub(super) fn attempt(
+        &mut self,
+        id: Id,
+        (offset, start): (u64, Start),
+        entry: Entry,
+        config: &Config,
+    ) -> Option<()> {
         let (now, link, flight_id) = (self.now, self.choose_link(id), self.next_id());
         let backlog = self.backlogs.get_mut(&id)?;
-        let Ok(Envelope { ttl, mut event, .. }) = entry.open() else {
+        let Ok(envelope) = entry.open() else {
             backlog.last_error = Some("a stored event is invalid".into());
             backlog.events.wait(offset, now + READ_PAUSE);
             return Some(());
         };
+        let taken = backlog.events.taken_mut(offset)?;
+        taken.attempts = taken.attempts.max(envelope.attempts);
+        taken.refusals = taken.refusals.max(envelope.refusals);
+        let expiry = config.expiry(envelope.since.unwrap_or(envelope.stored_at));
+        let (mut event, controls) = (envelope.event, &config.controls);
         let failure = backlog.for_sink.get(&offset).map(|(failure, _)| failure);
         let url = match failure {
             Some(_) => config.delivery.dead_letter_sink.clone(),
             None => config.subscriber.clone(),
         };
-        if expiry(config, entry.stored_at) <= now || (failure.is_some() && url.is_none()) {
+        if expiry <= now || (failure.is_some() && url.is_none()) {
             let failure = failure.cloned().unwrap_or_else(|| Failure {
                 url: url.unwrap_or_default(),
                 status: 0,
@@ -196,13 +259,25 @@ impl<W> Engine<W> {
             });
             return self.keep_dead_letter(id, offset, event, &failure);
         }
-        let Some((url, link)) = url.zip(link).filter(|_| !self.is_stopping) else {
+        let Some((url, link)) = url
+            .zip(link)
+            .filter(|_| !self.is_stopping && !controls.is_paused)
+        else {
             backlog.events.wait(offset, now + PAUSE);
             return Some(());
         };
         if let Some(failure) = failure {
             failure.describe_in(&mut event);
         }
+        if controls.is_structured {
+            event = event.to_structured();
+        }
+        let role = match failure {
+            Some(_) => Role::DeadLetter,
+            None if controls.is_draining => Role::Draining,
+            None if controls.is_outgoing => Role::Outgoing,
+            None => Role::Subscriber,
+        };
         let (name, timeout) = (
             &backlog.owner.as_ref()?.key.name,
             millis(config.delivery.timeout),
@@ -217,18 +292,28 @@ impl<W> Engine<W> {
             timeout_millis: timeout,
             wants_reply: failure.is_none() && config.broker.is_some(),
         };
-        self.outputs.push_back(Output::Deliver(link, deliver));
-        self.flight_bytes += entry.length();
+        self.outputs.push_back(Output::Deliver(link, deliver, role));
+        let root = Lineage {
+            root: flight_id,
+            count: 0,
+        };
+        let descent = Descent {
+            ttl: envelope.ttl.saturating_sub(1),
+            lineage: envelope.lineage.or(Some(root)),
+        };
         let flight = Flight {
             id,
             link,
-            ttl,
+            descent,
+            expiry,
             offset,
             entry,
             url,
-            began: now,
+            start,
             timeout,
         };
+        backlog.flights += 1;
+        self.flight_bytes.add(&backlog.tenant, flight.bytes());
         self.flights.insert(flight_id, flight);
         Some(())
     }
@@ -255,115 +340,6 @@ impl<W> Engine<W> {
         Some(link)
     }
 
-    /// Takes the result of an [`Output::Deliver`].
-    pub(crate) fn delivered(&mut self, link: u64, result: Delivered) {
-        let is_own = |flight: &Flight| flight.link == link;
-        if self.flights.get(&result.id).is_some_and(is_own)
-            && let Some(flight) = self.flights.remove(&result.id)
-        {
-            self.flight_bytes -= flight.length();
-            self.conclude(&flight, result);
-            self.advance(flight.id);
-        }
-    }
-
-    fn conclude(&mut self, flight: &Flight, result: Delivered) -> Option<()> {
-        let (id, offset, config) = (flight.id, flight.offset, self.config(flight.id)?);
-        let mut verdict = policy::verdict(result.status);
-        let detail = &result.detail[..result.detail.len().min(DETAIL_BYTES_MAX)];
-        let mut failure = Failure {
-            url: flight.url.clone(),
-            status: result.status,
-            detail: Bytes::copy_from_slice(detail),
-        };
-        let backlog = self.backlogs.get_mut(&id)?;
-        if result.is_postponed {
-            backlog.counts.postponed += 1;
-            backlog.last_error = Some(failure.to_string());
-            backlog.window.on_failure();
-            backlog.events.wait(offset, self.now + PAUSE);
-            return Some(());
-        }
-        let is_for_sink = backlog.for_sink.contains_key(&offset);
-        let broker = backlog.owner.as_ref()?.broker.as_ref();
-        let reply = result
-            .reply
-            .filter(|_| verdict == Verdict::Delivered && !is_for_sink);
-        let reply = reply.and_then(|reply| Some((broker?.clone(), reply)));
-        let has_reply = reply.is_some();
-        if let Some((broker, reply)) = reply
-            && let Err(refusal) = self.route_reply(
-                &broker,
-                continue_trace(reply, flight),
-                flight.ttl.saturating_sub(1),
-            )
-        {
-            failure.status = refusal.kind().status().as_u16().into();
-            failure.detail = format!("the reply was refused: {refusal}").into();
-            verdict = match refusal.kind() {
-                RefusalKind::Invalid => Verdict::Rejected,
-                _ => Verdict::Retry,
-            };
-        }
-        if verdict != Verdict::Delivered {
-            return self.fail(flight, failure, verdict, &config);
-        }
-        let backlog = self.backlogs.get_mut(&id)?;
-        if backlog.for_sink.remove(&offset).is_some() {
-            backlog.counts.dead_letter += 1;
-        } else {
-            let (took, in_flight) = (self.now - flight.began, backlog.events.active().0);
-            backlog.window.on_success(took, in_flight, flight.timeout);
-            backlog.counts.delivered += 1;
-            backlog.last_error = None;
-        }
-        match has_reply {
-            true => self.then(Completion::Complete(id, Lane::Events, offset)),
-            false => self.complete(id, Lane::Events, offset),
-        }
-        Some(())
-    }
-
-    fn fail(
-        &mut self,
-        flight: &Flight,
-        failure: Failure,
-        verdict: Verdict,
-        config: &Subscription,
-    ) -> Option<()> {
-        let (id, offset) = (flight.id, flight.offset);
-        self.mark_dirty(id);
-        let backlog = self.backlogs.get_mut(&id)?;
-        backlog.failures += 1;
-        backlog.counts.failed += 1;
-        backlog.last_error = Some(failure.to_string());
-        if verdict == Verdict::Retry {
-            backlog.window.on_failure();
-        }
-        let attempts = match backlog.for_sink.get_mut(&offset) {
-            Some((_, attempts)) => attempts,
-            None => &mut backlog.events.taken_mut(offset)?.attempts,
-        };
-        *attempts = attempts.saturating_add(1);
-        let delay = policy::backoff(&config.delivery, *attempts);
-        if let Some(delay) = delay.filter(|_| verdict == Verdict::Retry) {
-            let due = self.now.saturating_add(delay);
-            backlog
-                .events
-                .wait(offset, due.min(expiry(config, flight.entry.stored_at)));
-            return Some(());
-        }
-        let failure = match backlog.for_sink.get(&offset) {
-            Some((original, _)) => original.clone(),
-            None if config.delivery.dead_letter_sink.is_none() => failure,
-            None => {
-                backlog.for_sink.insert(offset, (failure, 0));
-                return self.attempt(id, offset, flight.entry.clone(), config);
-            }
-        };
-        self.keep_dead_letter(id, offset, flight.entry.open().ok()?.event, &failure)
-    }
-
     fn trim(&mut self, id: Id) -> Option<()> {
         let backlog = self.backlogs.get_mut(&id)?;
         if self.now < backlog.used_at + TRIM_AFTER {
@@ -376,24 +352,30 @@ impl<W> Engine<W> {
             is_trimmed = true;
         }
         if backlog.events.count() == 0 {
-            backlog.window = policy::Window::default();
+            backlog.pace.reset();
         }
         is_trimmed.then(|| self.mark_dirty(id))
     }
 
-    fn set_timer(&mut self, id: Id, config: &Subscription) -> Option<()> {
-        let (now, can_deliver) = (self.now, self.can_deliver(config));
+    fn set_timer(&mut self, id: Id, config: &Config) -> Option<()> {
+        let (now, start) = (self.now, self.next_start(self.backlogs.get(&id)?, config));
         let backlog = self.backlogs.get_mut(&id)?;
         let (events, dead_letters) = (&backlog.events, &backlog.dead_letters);
         let times = [
-            events.next_due().filter(|_| can_deliver),
-            events.oldest().map(|since| expiry(config, since)),
-            dead_letters.oldest().map(|since| expiry(config, since)),
+            start
+                .zip(events.next_due())
+                .map(|(start, due)| start.max(due)),
+            start.filter(|_| events.oldest_unread().is_some()),
+            events.oldest().map(|since| config.expiry(since)),
+            dead_letters.oldest().map(|since| config.expiry(since)),
             (events.can_trim() || dead_letters.can_trim()).then_some(backlog.used_at + TRIM_AFTER),
             (backlog.paused_until > now).then_some(backlog.paused_until),
         ];
         // What is overdue waits for another call, which normally comes sooner.
-        let times = times.into_iter().flatten();
+        let times = times
+            .into_iter()
+            .flatten()
+            .chain(backlog.delays.due_times().map(|(due, _)| due));
         let due = times
             .map(|due| if due > now { due } else { now + PAUSE })
             .min();
@@ -405,20 +387,4 @@ impl<W> Engine<W> {
         self.timers.insert((due, id));
         Some(())
     }
-}
-
-/// When an entry that was stored at `since` has reached the retention time.
-pub(super) fn expiry(config: &Subscription, since: u64) -> u64 {
-    since.saturating_add(millis(config.retention))
-}
-
-/// Gives a reply without a trace context that of its cause.
-fn continue_trace(mut reply: Event, flight: &Flight) -> Event {
-    if reply.get(TRACE_CONTEXT[0]).is_none()
-        && let Ok(mut cause) = flight.entry.open()
-    {
-        let context = TRACE_CONTEXT.map(|name| cause.event.attributes.remove_entry(name));
-        reply.attributes.extend(context.into_iter().flatten());
-    }
-    reply
 }

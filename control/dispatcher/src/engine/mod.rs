@@ -6,21 +6,28 @@
 mod accept;
 mod batch;
 mod dead_letters;
+mod delay;
 mod deliver;
+mod loops;
+mod results;
+#[cfg(test)]
+mod simulation;
 mod subscription;
 #[cfg(test)]
 mod tests;
+mod turns;
 #[cfg(test)]
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
+use ahash::AHashMap;
 use bytes::Bytes;
-use euston_events::config::{Broker, Name, Status, Subscription, SubscriptionKey};
-use euston_events::link::Deliver;
+use euston_events::config::{Broker, Name, Progress, SubscriptionKey};
+use euston_events::link::{Deliver, Role};
 use euston_events::{Event, Refusal, RefusalKind};
-use euston_shares::Ledger;
+use euston_shares::{Ledger, Tenant};
 use prost::Message;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -30,8 +37,11 @@ pub(crate) use self::accept::{Producer, no_broker};
 use self::batch::{Completion, Step};
 pub(crate) use self::dead_letters::Disposal;
 use self::deliver::Flight;
+use self::loops::Loops;
 use self::subscription::Lane;
-pub(crate) use self::subscription::{Backlog, Counts};
+pub(crate) use self::subscription::{Backlog, Config, Counts};
+use self::turns::Turns;
+use crate::pace::Start;
 use crate::records::{self, Part, SubscriptionRecord};
 
 /// Identifies a [`Backlog`] in one engine.
@@ -44,16 +54,16 @@ pub(crate) type RunsNamespace = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
 #[derive(Clone, Default)]
 pub(crate) struct Settings {
     pub(crate) brokers: HashMap<Name, Broker>,
-    pub(crate) subscriptions: BTreeMap<SubscriptionKey, Arc<Subscription>>,
+    pub(crate) subscriptions: BTreeMap<SubscriptionKey, Arc<Config>>,
     pub(crate) quotas: HashMap<String, u64>,
 }
 
 /// What the caller must do. `W` stands for a request that waits for its result.
 pub(crate) enum Output<W> {
-    /// The number is that of the dead letters that were replayed or deleted.
+    /// The number is that of the events that were replayed or deleted.
     Respond(W, Result<u64, Refusal>),
     /// Send it on this link, and pass the result to [`Engine::delivered`].
-    Deliver(u64, Deliver),
+    Deliver(u64, Deliver, Role),
     /// Read these parts, and pass them to [`Engine::read`].
     Read(ReadId, Vec<Part>),
     /// A Broker with observers has accepted an event.
@@ -65,8 +75,9 @@ pub(crate) enum Output<W> {
 pub(crate) struct ReadId {
     id: Id,
     lane: Lane,
-    /// The offset of a taken entry; `None` for the first unread ones.
-    offset: Option<u64>,
+    purges: u64,
+    /// The offset of a taken entry and the start of its attempt; `None` for the first unread ones.
+    taken: Option<(u64, Start)>,
 }
 
 pub(crate) struct Engine<W> {
@@ -76,24 +87,33 @@ pub(crate) struct Engine<W> {
     pub(crate) free_bytes: u64,
     /// It starts no deliveries, and accepts no events once the others have ended.
     pub(crate) is_stopping: bool,
+    /// It is about to stop, and starts only deliveries that will probably be short.
+    pub(crate) is_finishing: bool,
+    /// Whether every server reads delay queues.
+    pub(crate) can_delay: bool,
     pub(crate) outputs: VecDeque<Output<W>>,
     /// The subscriptions whose status has changed.
     changed: BTreeSet<Id>,
-    backlogs: HashMap<Id, Backlog<W>>,
+    backlogs: AHashMap<Id, Backlog<W>>,
     ids: HashMap<SubscriptionKey, Id>,
-    routes: HashMap<Name, Route>,
+    routes: AHashMap<Name, Route>,
     quotas: HashMap<String, u64>,
-    namespace_bytes: HashMap<String, u64>,
+    namespace_bytes: AHashMap<String, u64>,
     /// The node of each link.
     links: BTreeMap<u64, String>,
+    /// Those of replaced processes, which get no deliveries.
+    retired_links: BTreeMap<u64, String>,
     runs_namespace: RunsNamespace,
     flights: BTreeMap<u64, Flight>,
-    flight_bytes: u64,
+    flight_bytes: Ledger,
+    loops: Loops,
     /// When to look for deliveries that their node has not reported on.
     flights_checked_until: u64,
     timers: BTreeSet<(u64, Id)>,
-    /// What the next commits do, in order.
-    steps: VecDeque<Step<W>>,
+    /// What the next commits do, in order for each namespace.
+    steps: Turns<Step<W>>,
+    /// The namespace that had the latest turn in a commit, and when another one had one.
+    last_turn: (Tenant, u64),
     /// The entries in `steps`.
     step_bytes: Ledger,
     /// The subscriptions whose record is out of date, and since when.
@@ -117,20 +137,25 @@ impl<W> Engine<W> {
             now,
             free_bytes: u64::MAX,
             is_stopping: false,
+            is_finishing: false,
+            can_delay: false,
             outputs: VecDeque::new(),
             changed: BTreeSet::new(),
-            backlogs: HashMap::new(),
+            backlogs: AHashMap::new(),
             ids: HashMap::new(),
-            routes: HashMap::new(),
+            routes: AHashMap::new(),
             quotas: settings.quotas.clone(),
-            namespace_bytes: HashMap::new(),
+            namespace_bytes: AHashMap::new(),
             links: BTreeMap::new(),
+            retired_links: BTreeMap::new(),
             runs_namespace,
             flights: BTreeMap::new(),
-            flight_bytes: 0,
+            flight_bytes: Ledger::new(deliver::FLIGHT_BYTES_MAX, 0),
+            loops: Loops::default(),
             flights_checked_until: 0,
             timers: BTreeSet::new(),
-            steps: VecDeque::new(),
+            steps: Turns::new(),
+            last_turn: (Tenant::CLUSTER, 0),
             step_bytes: Ledger::new(accept::STEP_BYTES_MAX, 0),
             dirty: VecDeque::new(),
             committing: None,
@@ -145,6 +170,7 @@ impl<W> Engine<W> {
         for (name, record) in stored {
             records.insert(name, SubscriptionRecord::decode(record)?);
         }
+        engine.can_delay = records.values().any(|record| record.can_delay);
         for (key, config) in &settings.subscriptions {
             let record = records.remove(&records::name(key, &config.uid));
             engine.add(key, config.clone(), record);
@@ -152,7 +178,7 @@ impl<W> Engine<W> {
         for (name, record) in records {
             let id = engine.next_id();
             engine.backlogs.insert(id, Backlog::load(name, record));
-            engine.steps.push_back(Step::Save(id));
+            engine.push_step(id, Step::Save(id));
         }
         Ok(engine)
     }
@@ -169,11 +195,7 @@ impl<W> Engine<W> {
         };
     }
 
-    pub(crate) fn set_subscription(
-        &mut self,
-        key: &SubscriptionKey,
-        config: Option<Arc<Subscription>>,
-    ) {
+    pub(crate) fn set_subscription(&mut self, key: &SubscriptionKey, config: Option<Arc<Config>>) {
         if let Some(id) = self.ids.remove(key) {
             let old = self.detach(id);
             match config
@@ -192,7 +214,7 @@ impl<W> Engine<W> {
     fn add(
         &mut self,
         key: &SubscriptionKey,
-        config: Arc<Subscription>,
+        config: Arc<Config>,
         record: Option<SubscriptionRecord>,
     ) {
         let (id, name) = (self.next_id(), records::name(key, &config.uid));
@@ -203,12 +225,12 @@ impl<W> Engine<W> {
         let needs_saving = !backlog.is_stored || backlog.has_garbage();
         self.backlogs.insert(id, backlog);
         if needs_saving {
-            self.steps.push_back(Step::Save(id));
+            self.push_step(id, Step::Save(id));
         }
         self.attach(id, key, config);
     }
 
-    fn attach(&mut self, id: Id, key: &SubscriptionKey, config: Arc<Subscription>) {
+    fn attach(&mut self, id: Id, key: &SubscriptionKey, config: Arc<Config>) {
         if let Some(broker) = &config.broker {
             let route = self.routes.entry(Name::new(&key.name.namespace, broker));
             route.or_default().insert(id, &config.filter);
@@ -220,7 +242,7 @@ impl<W> Engine<W> {
         self.advance(id);
     }
 
-    fn detach(&mut self, id: Id) -> Option<Arc<Subscription>> {
+    fn detach(&mut self, id: Id) -> Option<Arc<Config>> {
         self.count_bytes(id, |_| 0);
         let owner = self.backlogs.get_mut(&id)?.owner.take()?;
         if let Some(broker) = &owner.broker {
@@ -234,17 +256,21 @@ impl<W> Engine<W> {
 
     /// The saves of a backlog without an owner remove its files, and then its record.
     fn delete(&mut self, id: Id) {
-        self.flights.retain(|_, flight| flight.id != id);
-        self.flight_bytes = self.flights.values().map(Flight::length).sum();
         let Some(backlog) = self.backlogs.get_mut(&id) else {
             return;
         };
+        self.flights.retain(|_, flight| {
+            if flight.id == id {
+                self.flight_bytes.remove(&backlog.tenant, flight.bytes());
+            }
+            flight.id != id
+        });
         if let Some(drain) = backlog.drain.take() {
             let gone = RefusalKind::NotFound.because("it was deleted");
             self.outputs
                 .push_back(Output::Respond(drain.waiter, Err(gone)));
         }
-        self.steps.push_back(Step::Save(id));
+        self.push_step(id, Step::Save(id));
     }
 
     /// Updates the totals of the Broker and the namespace.
@@ -276,9 +302,29 @@ impl<W> Engine<W> {
         self.ids.get(key).copied().ok_or_else(|| unknown(key))
     }
 
-    pub(crate) fn status(&self, key: &SubscriptionKey) -> Option<Status> {
-        let backlog = self.backlogs.get(self.ids.get(key)?)?;
-        backlog.is_stored.then(|| backlog.status())
+    pub(crate) fn progress(&self, key: &SubscriptionKey) -> Option<Progress> {
+        self.backlogs.get(self.ids.get(key)?)?.progress(self.now)
+    }
+
+    /// Deletes the backlog, but not the dead letters. Deliveries in progress continue, and their results are ignored.
+    pub(crate) fn purge(&mut self, key: &SubscriptionKey, waiter: W) {
+        let found = self
+            .ids
+            .get(key)
+            .and_then(|id| Some((*id, self.backlogs.get_mut(id)?)));
+        let Some((id, backlog)) = found else {
+            return self
+                .outputs
+                .push_back(Output::Respond(waiter, Err(unknown(key))));
+        };
+        let queues = backlog.delays.0.values_mut().chain([&mut backlog.events]);
+        let count = queues.map(|queue| queue.discard()).sum();
+        backlog.purges += 1;
+        backlog.for_sink.clear();
+        backlog.last_error = None;
+        self.cancel_appends(id);
+        self.push_step(id, Step::Save(id));
+        self.then(id, Completion::Respond(waiter, count));
     }
 
     pub(crate) fn has_changes(&self) -> bool {
@@ -316,7 +362,7 @@ impl<W> Engine<W> {
     /// The requests that still wait. Their events may have been stored.
     pub(crate) fn into_waiters(self) -> impl Iterator<Item = W> {
         let committing = self.committing.into_iter().flat_map(|(_, all)| all);
-        let queued = self.steps.into_iter().filter_map(Step::into_completion);
+        let queued = self.steps.into_items().filter_map(Step::into_completion);
         let drains = self.backlogs.into_values().filter_map(|one| one.drain);
         let waiters = committing.chain(queued).filter_map(Completion::into_waiter);
         waiters.chain(drains.map(|drain| drain.waiter))

@@ -1,22 +1,65 @@
 //! The state of one subscription.
 
 use std::collections::HashMap;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use euston_data_log::FileOp;
-use euston_events::config::{Name, Status, Subscription, SubscriptionKey};
+use euston_events::config::{
+    Controls, Name, Phase, Progress, Status, Subscription, SubscriptionKey,
+};
+use euston_shares::Tenant;
 
-use crate::policy::Window;
+use super::{Id, ReadId};
+use crate::delays::Delays;
+use crate::pace::Pace;
 use crate::queue::Queue;
-use crate::records::SubscriptionRecord;
+use crate::records::{self, SubscriptionRecord};
 
-/// One of the two queues.
+/// All settings of a subscription.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Config {
+    pub(crate) subscription: Subscription,
+    pub(crate) controls: Controls,
+}
+
+impl Deref for Config {
+    type Target = Subscription;
+
+    fn deref(&self) -> &Subscription {
+        &self.subscription
+    }
+}
+
+impl From<Subscription> for Config {
+    fn from(subscription: Subscription) -> Self {
+        Self {
+            subscription,
+            controls: Controls::default(),
+        }
+    }
+}
+
+impl Config {
+    pub(super) fn delivers(&self) -> bool {
+        self.subscriber.is_some() && !self.controls.is_paused
+    }
+
+    /// When an entry that was stored at `since` has reached the retention time.
+    pub(super) fn expiry(&self, since: u64) -> u64 {
+        since.saturating_add(crate::policy::millis(self.retention))
+    }
+}
+
+/// One of the queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
     Events,
     DeadLetters,
+    /// With its key in [`Delays`].
+    Delay(u64),
 }
 
 pub(crate) struct Backlog<W> {
@@ -26,12 +69,20 @@ pub(crate) struct Backlog<W> {
     pub(super) owner: Option<Owner>,
     pub(crate) events: Queue,
     pub(crate) dead_letters: Queue,
+    pub(super) delays: Delays,
+    pub(super) tenant: Tenant,
     pub(crate) counts: Counts,
     pub(super) failures: u64,
     pub(super) sequence: u64,
     pub(super) is_stored: bool,
     pub(super) is_dirty: bool,
-    pub(super) window: Window,
+    pub(super) pace: Pace,
+    /// Deliveries in progress, including those of purged events.
+    pub(super) flights: usize,
+    /// Whether its latest delivery was short enough to end during a stop.
+    pub(super) is_quick: bool,
+    /// Identifies the reads that a purge has made obsolete.
+    pub(super) purges: u64,
     /// The link for its deliveries, and until when it is used without another check.
     pub(super) link: Option<(u64, u64)>,
     /// By offset: the events that now go to the dead letter sink. A new leader tries the subscriber once more.
@@ -48,7 +99,7 @@ pub(crate) struct Backlog<W> {
 
 pub(super) struct Owner {
     pub(super) key: SubscriptionKey,
-    pub(super) config: Arc<Subscription>,
+    pub(super) config: Arc<Config>,
     pub(super) broker: Option<Name>,
     /// Its part of the totals of the Broker and the namespace.
     pub(super) counted: u64,
@@ -84,7 +135,9 @@ pub(super) struct Drain<W> {
 impl<W> Backlog<W> {
     pub(super) fn new(name: String, [events, dead_letters]: [u64; 2]) -> Self {
         Self {
+            tenant: Tenant::namespace(records::namespace(&name)),
             name,
+            delays: Delays::default(),
             owner: None,
             events: Queue::new(events),
             dead_letters: Queue::new(dead_letters),
@@ -93,7 +146,10 @@ impl<W> Backlog<W> {
             sequence: 0,
             is_stored: false,
             is_dirty: false,
-            window: Window::default(),
+            pace: Pace::default(),
+            flights: 0,
+            is_quick: false,
+            purges: 0,
             link: None,
             for_sink: HashMap::new(),
             last_error: None,
@@ -107,7 +163,8 @@ impl<W> Backlog<W> {
     pub(super) fn load(name: String, record: SubscriptionRecord) -> Self {
         Self {
             events: Queue::load(record.backlog),
-            dead_letters: Queue::load_in_order(record.dead_letters),
+            dead_letters: Queue::load(record.dead_letters.rewound()),
+            delays: Delays::load(record.delays),
             failures: record.failures,
             sequence: record.sequence,
             is_stored: true,
@@ -115,16 +172,18 @@ impl<W> Backlog<W> {
         }
     }
 
-    pub(super) fn save(&mut self, files: &mut Vec<FileOp>) -> SubscriptionRecord {
+    pub(super) fn save(&mut self, files: &mut Vec<FileOp>, can_delay: bool) -> SubscriptionRecord {
         SubscriptionRecord {
             backlog: self.events.save(files),
             dead_letters: self.dead_letters.save(files),
             failures: self.failures,
             sequence: self.sequence,
+            delays: self.delays.save(files),
+            can_delay,
         }
     }
 
-    pub(super) fn attach(&mut self, key: &SubscriptionKey, config: Arc<Subscription>) {
+    pub(super) fn attach(&mut self, key: &SubscriptionKey, config: Arc<Config>) {
         let broker = config.broker.as_ref();
         self.owner = Some(Owner {
             key: key.clone(),
@@ -134,33 +193,78 @@ impl<W> Backlog<W> {
         });
     }
 
-    pub(super) fn queue(&mut self, lane: Lane) -> &mut Queue {
+    pub(super) fn queue(&mut self, lane: Lane) -> Option<&mut Queue> {
         match lane {
-            Lane::Events => &mut self.events,
-            Lane::DeadLetters => &mut self.dead_letters,
+            Lane::Events => Some(&mut self.events),
+            Lane::DeadLetters => Some(&mut self.dead_letters),
+            Lane::Delay(hold) => self.delays.0.get_mut(&hold),
         }
+    }
+
+    pub(super) fn queues(&self) -> impl Iterator<Item = &Queue> {
+        [&self.events, &self.dead_letters]
+            .into_iter()
+            .chain(self.delays.0.values())
+    }
+
+    /// For a read of a queue's first unread entries.
+    pub(super) fn read_id(&self, id: Id, lane: Lane) -> ReadId {
+        ReadId {
+            id,
+            lane,
+            purges: self.purges,
+            taken: None,
+        }
+    }
+
+    /// The events that are not delivered yet.
+    pub(crate) fn count(&self) -> u64 {
+        self.events.count() + self.delays.count()
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.events.bytes() + self.dead_letters.bytes()
+        self.queues().map(Queue::bytes).sum()
+    }
+
+    /// The deliveries in progress, with those that wait for a read or a commit.
+    pub(super) fn in_flight(&self) -> usize {
+        self.events.active().0.max(self.flights)
     }
 
     pub(super) fn has_garbage(&self) -> bool {
-        self.events.has_garbage() || self.dead_letters.has_garbage()
+        self.queues().any(Queue::has_garbage)
     }
 
-    pub(super) fn status(&self) -> Status {
-        let time = |millis| UNIX_EPOCH + Duration::from_millis(millis);
-        let has_subscriber = self.owner.iter().any(|one| one.config.subscriber.is_some());
-        let unread = self.events.count() - self.events.taken_count() as u64;
-        Status {
-            backlog: self.events.count(),
-            queued: if has_subscriber { unread } else { 0 },
+    pub(super) fn progress(&self, now: u64) -> Option<Progress> {
+        let config = &self.owner.as_ref().filter(|_| self.is_stored)?.config;
+        let (controls, mut progress) = (&config.controls, Progress::default());
+        let active = self.events.active().0 as u64;
+        progress.delayed = self.delays.count() + self.events.delayed_count(now);
+        // Further pods would not get the events that the controls hold back.
+        let startable = match controls.concurrency {
+            _ if !config.delivers() || controls.interval.is_some() => 0,
+            Some(max) => u64::from(max).saturating_sub(active),
+            None => u64::MAX,
+        };
+        progress.status = Status {
+            backlog: self.count(),
+            queued: (self.count() - progress.delayed - active).min(startable),
             bytes: self.bytes(),
-            oldest: self.events.oldest().map(time),
+            oldest: self
+                .events
+                .oldest()
+                .map(|millis| UNIX_EPOCH + Duration::from_millis(millis)),
             failures: self.failures,
             dead_letters: self.dead_letters.count(),
             last_error: self.last_error.clone(),
-        }
+        };
+        let is_empty = self.events.is_empty() && self.delays.0.values().all(Queue::is_empty);
+        progress.phase = match (controls.is_draining, controls.is_paused) {
+            (true, _) if is_empty => Phase::Drained,
+            (_, true) => Phase::Paused,
+            (true, false) => Phase::Draining,
+            (false, false) => Phase::Active,
+        };
+        Some(progress)
     }
 }

@@ -1,20 +1,21 @@
+mod controls;
+mod shares;
+mod waiting;
+
 use std::collections::HashMap;
 use std::time::Duration;
 
 use euston_events::config::{Name, Subscription};
-use euston_events::{Filter, RefusalKind};
+use euston_events::link::Deliver;
+use euston_events::{DELAY_ATTRIBUTE, Filter, RefusalKind};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use super::world::{LINK, RETENTION, World, broker, event, key, number, trigger};
+use super::world::{LINK, RETENTION, World, any, broker, event, key, number, trigger};
 use super::{Disposal, Producer};
 use crate::records::Entry;
 
 const SECOND: Duration = Duration::from_secs(1);
-
-fn any() -> Subscription {
-    trigger(Filter::All(Vec::new()))
-}
 
 fn of_type(type_: &str) -> Subscription {
     trigger(Filter::Exact("type".into(), type_.into()))
@@ -25,7 +26,7 @@ fn simulate(seed: u64, has_crashes: bool) -> (HashMap<(String, u64), u32>, Vec<u
     let mut random = SmallRng::seed_from_u64(seed);
     let mut world = World::new(u64::MAX, vec![("all", any()), ("even", of_type("0"))]);
     let mut taken = HashMap::new();
-    let mut take = |deliver: &euston_events::link::Deliver| {
+    let mut take = |deliver: &Deliver| {
         let number = number(&deliver.event);
         assert!(
             deliver
@@ -43,7 +44,10 @@ fn simulate(seed: u64, has_crashes: bool) -> (HashMap<(String, u64), u32>, Vec<u
         match random.random_range(0..12 + results) {
             0..4 => {
                 let bytes = [0, 100, 3000, 40_000, 1_000_000][random.random_range(0..41) / 10];
-                let event = event(step, &(step % 2).to_string(), bytes);
+                let mut event = event(step, &(step % 2).to_string(), bytes);
+                if random.random_ratio(1, 4) {
+                    event.set(DELAY_ATTRIBUTE, random.random_range(0..100).to_string());
+                }
                 world.engine.publish(Producer::User, &broker(), event, step);
             }
             4 | 5 => world.begin_commit(),
@@ -67,12 +71,16 @@ fn simulate(seed: u64, has_crashes: bool) -> (HashMap<(String, u64), u32>, Vec<u
                         .dispose(&key("all"), Disposal::Replay, 5, disposal);
                 }
                 3 => world.set("other", random.random_bool(0.5).then(any)),
+                4 => {
+                    disposal += 1;
+                    world.engine.purge(&key("other"), disposal);
+                }
                 _ => {}
             },
             12.. if !world.deliveries.is_empty() => {
                 let index = random.random_range(0..world.deliveries.len());
                 let deliver = world.deliveries.swap_remove(index);
-                let status = [202, 202, 202, 500, 400][random.random_range(0..5)];
+                let status = [202, 202, 202, 500, 400, 429][random.random_range(0..6)];
                 // The result of an abandoned delivery is lost, which is a failure.
                 if status == 202 && (has_crashes || world.engine.flights.contains_key(&deliver.id))
                 {
@@ -105,7 +113,11 @@ fn simulate(seed: u64, has_crashes: bool) -> (HashMap<(String, u64), u32>, Vec<u
         "seed {seed}"
     );
     assert_eq!(world.engine.routes[&broker()].bytes, 0);
-    assert!(world.engine.namespace_bytes.is_empty() && world.engine.flight_bytes == 0);
+    assert!(world.engine.namespace_bytes.is_empty());
+    assert_eq!(
+        world.engine.flight_bytes.free(),
+        super::deliver::FLIGHT_BYTES_MAX
+    );
     let accepted = world
         .responses
         .iter()
@@ -143,7 +155,7 @@ fn retries_survive_a_new_leader_and_end_at_the_sink_and_then_in_the_dead_letters
         world.crash();
         world.wait(Duration::from_millis(delay - 2));
         assert!(world.deliveries.is_empty());
-        world.wait(Duration::from_millis(1));
+        world.wait(Duration::from_millis(1 + delay / 5));
     }
     assert_eq!(world.respond_to_all(503)[0].url, "http://worker");
     let letter = world.respond_to_all(400).remove(0);
@@ -158,7 +170,7 @@ fn retries_survive_a_new_leader_and_end_at_the_sink_and_then_in_the_dead_letters
     let errors =
         ["dest", "code", "data"].map(|end| letter.event.get(&format!("knativeerror{end}")));
     assert_eq!(errors, ["http://worker", "503", "bm8="].map(Some));
-    assert_eq!(world.engine.status(&key("a")).unwrap().failures, 4);
+    assert_eq!(world.status("a").failures, 4);
 }
 
 #[test]
@@ -180,7 +192,7 @@ fn a_dead_subscriber_delays_no_other_and_a_lost_node_uses_no_retry() {
         [world.counts("dead"), world.counts("live")],
         [(100, 0), (0, 0)]
     );
-    assert_eq!(world.engine.status(&key("dead")).unwrap().failures, 0);
+    assert_eq!(world.status("dead").failures, 0);
 }
 
 #[test]
@@ -315,7 +327,7 @@ fn a_changed_trigger_keeps_its_backlog_and_a_new_one_does_not() {
     assert_eq!(world.counts("a"), (80, 0));
     let uid = "2".into();
     world.set("a", Some(Subscription { uid, ..any() }));
-    assert_eq!(world.engine.status(&key("a")), None);
+    assert_eq!(world.engine.progress(&key("a")), None);
     world.begin_commit();
     world.apply();
     assert!(

@@ -1,16 +1,18 @@
 //! An engine with a data log in memory and one link, for tests.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use euston_data_log::{EventChanges, FileId, FileOp};
-use euston_events::config::{Broker, DeliveryPolicy, Kind, Name, Subscription, SubscriptionKey};
+use euston_events::config::{
+    Broker, Controls, DeliveryPolicy, Kind, Name, Status, Subscription, SubscriptionKey,
+};
 use euston_events::link::{Deliver, Delivered};
 use euston_events::{Event, Filter, Refusal};
 
-use super::{Engine, Output, Producer, ReadId, Settings};
+use super::{Config, Engine, Lane, Output, Producer, ReadId, Settings};
 use crate::records::Part;
 
 pub(super) const LINK: u64 = 7;
@@ -25,7 +27,7 @@ pub(super) struct World {
     pub(super) reads: Vec<(ReadId, Vec<Part>)>,
     pub(super) deliveries: Vec<Deliver>,
     pub(super) responses: HashMap<u64, Result<u64, Refusal>>,
-    removed: Vec<FileId>,
+    removed: HashSet<FileId>,
 }
 
 pub(super) fn broker() -> Name {
@@ -52,6 +54,10 @@ pub(super) fn trigger(filter: Filter) -> Subscription {
         },
         retention: RETENTION,
     }
+}
+
+pub(super) fn any() -> Subscription {
+    trigger(Filter::All(Vec::new()))
 }
 
 pub(super) fn event(number: u64, type_: &str, bytes: usize) -> Event {
@@ -83,12 +89,14 @@ impl World {
         let settings = Settings {
             brokers: [(broker(), config)].into(),
             subscriptions: triggers
-                .map(|(name, one)| (key(name), Arc::new(one)))
+                .map(|(name, one)| (key(name), Arc::new(one.into())))
                 .collect(),
             quotas: HashMap::new(),
         };
+        let mut engine = load(&settings, &BTreeMap::new(), 1_800_000_000_000);
+        engine.can_delay = true;
         Self {
-            engine: load(&settings, &BTreeMap::new(), 1_800_000_000_000),
+            engine,
             settings,
             records: BTreeMap::new(),
             files: HashMap::new(),
@@ -96,7 +104,7 @@ impl World {
             reads: Vec::new(),
             deliveries: Vec::new(),
             responses: HashMap::new(),
-            removed: Vec::new(),
+            removed: HashSet::new(),
         }
     }
 
@@ -108,6 +116,16 @@ impl World {
     }
 
     pub(super) fn set(&mut self, name: &str, trigger: Option<Subscription>) {
+        self.configure(name, trigger.map(Config::from));
+    }
+
+    pub(super) fn control(&mut self, name: &str, change: impl FnOnce(&mut Controls)) {
+        let mut config = Config::clone(&self.settings.subscriptions[&key(name)]);
+        change(&mut config.controls);
+        self.configure(name, Some(config));
+    }
+
+    fn configure(&mut self, name: &str, trigger: Option<Config>) {
         let trigger = trigger.map(Arc::new);
         self.settings.subscriptions.remove(&key(name));
         let new = trigger.clone().map(|one| (key(name), one));
@@ -119,7 +137,7 @@ impl World {
         for output in self.engine.outputs.drain(..) {
             match output {
                 Output::Respond(id, result) => assert!(self.responses.insert(id, result).is_none()),
-                Output::Deliver(_, deliver) => self.deliveries.push(deliver),
+                Output::Deliver(_, deliver, _) => self.deliveries.push(deliver),
                 Output::Read(id, parts) => self.reads.push((id, parts)),
                 Output::Accepted(..) => {}
             }
@@ -155,7 +173,7 @@ impl World {
                 }
                 FileOp::Remove(id) => {
                     self.files.remove(&id);
-                    self.removed.push(id);
+                    self.removed.insert(id);
                 }
                 FileOp::Resize(..) => unreachable!(),
             }
@@ -171,7 +189,14 @@ impl World {
 
     pub(super) fn read(&mut self, index: usize) {
         let (id, parts) = self.reads.swap_remove(index);
-        let result = match self.engine.ids.values().any(|live| *live == id.id) {
+        let backlog = self
+            .engine
+            .backlogs
+            .get(&id.id)
+            .filter(|one| one.owner.is_some());
+        let result = match backlog
+            .is_some_and(|one| one.purges == id.purges || id.lane == Lane::DeadLetters)
+        {
             true => Ok(self.content(&parts)),
             false => Err("the Trigger's files may be removed".into()),
         };
@@ -222,7 +247,7 @@ impl World {
             reply,
             is_postponed: false,
         };
-        self.engine.delivered(LINK, result);
+        self.engine.delivered(LINK, result, None);
     }
 
     /// Responds to the deliveries in progress, and returns them.
@@ -234,9 +259,13 @@ impl World {
         all
     }
 
+    pub(super) fn status(&self, name: &str) -> Status {
+        self.engine.progress(&key(name)).unwrap().status
+    }
+
     /// The backlog and the dead letters of a Trigger.
     pub(super) fn counts(&self, name: &str) -> (u64, u64) {
-        let status = self.engine.status(&key(name)).unwrap();
+        let status = self.status(name);
         (status.backlog, status.dead_letters)
     }
 }

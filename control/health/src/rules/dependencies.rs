@@ -123,7 +123,22 @@ fn check_events(facts: &Facts, out: &mut Vec<Problem>) {
                 .or_default();
             *bytes = bytes.saturating_add(queue.bytes);
             let age = facts.age(queue.oldest_time);
-            if queue.backlog > 0 && age > LATE_SECONDS {
+            // A rollout pauses deliveries too.
+            if queue.state == "Paused"
+                && object
+                    .metadata
+                    .annotations
+                    .contains_key(euston_knative::eventing::PAUSED)
+            {
+                let message = format!("it is paused, with a backlog of {}", queue.backlog);
+                let remedy = format!(
+                    "`euston event resume -n {} {}/{}`",
+                    subject.namespace,
+                    kind.to_lowercase(),
+                    subject.name
+                );
+                out.push(subject.problem(Warning, "DeliveryPaused", &message, &remedy));
+            } else if queue.backlog > 0 && age > LATE_SECONDS {
                 let cause = queue.last_error.as_ref().map(|error| format!(": {error}"));
                 let severity = Severity::failure_if(cause.is_some() || age > STALLED_SECONDS);
                 let message = format!(

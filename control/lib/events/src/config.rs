@@ -103,6 +103,65 @@ pub struct DeliveryPolicy {
     pub dead_letter_sink: Option<String>,
 }
 
+/// Further settings of a [`Subscription`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Controls {
+    /// The most deliveries in flight.
+    pub concurrency: Option<u32>,
+    /// The least time between the starts of two attempts.
+    pub interval: Option<Duration>,
+    /// Whether events are sent in structured mode.
+    pub is_structured: bool,
+    /// Nothing is delivered.
+    pub is_paused: bool,
+    /// See [`crate::link::Role::Outgoing`].
+    pub is_outgoing: bool,
+    /// It gets no new events.
+    pub is_draining: bool,
+    /// It skips the events that a Trigger with one of these names gets.
+    pub replaces: Vec<String>,
+}
+
+/// A [`Status`] with further values of the same moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Progress {
+    /// The counts.
+    pub status: Status,
+    /// The events of the backlog that wait for their delay or for a retry.
+    pub delayed: u64,
+    /// The controls that are in force.
+    pub phase: Phase,
+}
+
+/// Whether a subscription gets and delivers events.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Phase {
+    /// It does both.
+    #[default]
+    Active,
+    /// See [`Controls::is_paused`].
+    Paused,
+    /// See [`Controls::is_draining`].
+    Draining,
+    /// It is draining, and no event is in its backlog or being stored.
+    Drained,
+}
+
+impl Phase {
+    /// As in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Active => "Active",
+            Self::Paused => "Paused",
+            Self::Draining => "Draining",
+            Self::Drained => "Drained",
+        }
+    }
+}
+
 /// The state of a subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
@@ -131,6 +190,16 @@ pub trait Dispatch: Send + Sync + 'static {
     /// Adds, changes or removes a subscription. Removing it deletes its backlog and dead letters.
     fn set_subscription(&self, key: &SubscriptionKey, subscription: Option<Subscription>);
 
+    /// Adds or changes a subscription together with its controls. The default is for a dispatcher that has none.
+    fn set_with_controls(
+        &self,
+        key: &SubscriptionKey,
+        subscription: Subscription,
+        _controls: Controls,
+    ) {
+        self.set_subscription(key, Some(subscription));
+    }
+
     /// Limits the bytes of all backlogs and dead letters in a namespace.
     fn set_quota(&self, namespace: &str, bytes_max: Option<u64>);
 
@@ -143,6 +212,14 @@ pub trait Dispatch: Send + Sync + 'static {
 
     /// `None` until the subscription gets every matching event that is accepted from now on.
     fn status(&self, key: &SubscriptionKey) -> Option<Status>;
+
+    /// As [`Dispatch::status`], with further values.
+    fn progress(&self, key: &SubscriptionKey) -> Option<Progress> {
+        Some(Progress {
+            status: self.status(key)?,
+            ..Progress::default()
+        })
+    }
 
     /// Waits until the availability or some statuses have changed since the previous call, and returns the keys of those
     /// statuses. It is meant for one caller, and is safe to cancel.

@@ -5,7 +5,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use prost::Message;
 
 use crate::Event;
-use crate::link::{self, FromNode, Outbox, ToNode};
+use crate::link::{self, DispatcherMessage, NodeMessage, Outbox};
 use crate::messaging::{is_subject, matches};
 
 /// Reads `data` as lines of `NAME:VALUE`, a line without a colon, and a body. An accepted event is the same after a delivery.
@@ -40,6 +40,10 @@ pub fn cloud_event(data: &[u8]) {
         again.map(|again| again.attributes).as_ref(),
         Ok(&event.attributes)
     );
+    let (wrapped, body) = event.to_structured().to_http();
+    let again = Event::from_http(&wrapped, body);
+    assert!(again.is_ok_and(|again| again.attributes == event.attributes
+        && again.data.trim_ascii() == event.data.trim_ascii()));
     event.continue_trace(&headers);
     event.to_http();
 }
@@ -60,8 +64,8 @@ pub fn event_link(data: &[u8]) {
         .enable_time()
         .build()
     {
-        runtime.block_on(read::<FromNode>(data));
-        runtime.block_on(read::<ToNode>(data));
+        runtime.block_on(read::<NodeMessage>(data));
+        runtime.block_on(read::<DispatcherMessage>(data));
     }
     for subject in String::from_utf8_lossy(data)
         .split('\0')
@@ -78,7 +82,7 @@ mod tests {
     use rand::{Rng, SeedableRng};
 
     use super::*;
-    use crate::link::{Deliver, DispatcherFrame, NodeFrame, Publish};
+    use crate::link::{Deliver, DispatcherFrame, FromNode, NodeFrame, Publish, ToNode};
 
     const BINARY: &str = "ce-specversion:1.0\nce-id:\"a\\\"b\"\nce-source:/a%20%E2%82%AC\nce-type:t\nce-time:2026-01-31T12:00:00.5+01:00\n\
         content-type:text/plain\ntraceparent:00-1-2-01\nce-tracestate:a=b\n\nhello";

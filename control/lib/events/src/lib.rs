@@ -21,5 +21,8 @@ pub use event::{EVENT_BYTES_MAX, Event, InvalidEvent, MESSAGE_BYTES_MAX};
 pub use filter::Filter;
 pub use refusal::{Refusal, RefusalKind};
 
+/// The extension attribute that delays an event's delivery: seconds, or a duration such as `1h30m`. The Broker removes it.
+pub const DELAY_ATTRIBUTE: &str = "eustondelay";
+
 /// The host of every Broker's URL, whose path is `/NAMESPACE/NAME`. Knative's default Broker has the same one.
 pub const BROKER_HOST: &str = "broker-ingress.knative-eventing.svc.cluster.local";

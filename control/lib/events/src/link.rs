@@ -42,6 +42,21 @@ pub struct FromNode {
     pub frame: Option<NodeFrame>,
 }
 
+/// A [`FromNode`] with further fields, which a dispatcher that reads only that type skips.
+#[derive(Clone, PartialEq, Message)]
+#[non_exhaustive]
+pub struct NodeMessage {
+    /// As [`FromNode::frame`].
+    #[prost(oneof = "NodeFrame", tags = "1, 2, 3")]
+    pub frame: Option<NodeFrame>,
+    /// With [`Delivered`]: the response's `Retry-After`.
+    #[prost(uint64, optional, tag = "14")]
+    pub retry_after_millis: Option<u64>,
+    /// This process only completes its deliveries. Its successor needs a link of its own.
+    #[prost(bool, tag = "15")]
+    pub is_replaced: bool,
+}
+
 /// The types of [`FromNode`].
 #[derive(Clone, PartialEq, Oneof)]
 pub enum NodeFrame {
@@ -62,6 +77,32 @@ pub struct ToNode {
     /// `None` in a keep-alive.
     #[prost(oneof = "DispatcherFrame", tags = "1, 2, 3")]
     pub frame: Option<DispatcherFrame>,
+}
+
+/// A [`ToNode`] with further fields, which a node that reads only that type skips.
+#[derive(Clone, PartialEq, Message)]
+#[non_exhaustive]
+pub struct DispatcherMessage {
+    /// As [`ToNode::frame`].
+    #[prost(oneof = "DispatcherFrame", tags = "1, 2, 3")]
+    pub frame: Option<DispatcherFrame>,
+    /// With [`Deliver`].
+    #[prost(enumeration = "Role", tag = "15")]
+    pub role: i32,
+}
+
+/// What a delivery is to the application that gets it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[non_exhaustive]
+pub enum Role {
+    /// An event of a current subscription.
+    Subscriber = 0,
+    /// Its subscription belongs only to a release that is being replaced.
+    Outgoing = 1,
+    /// Its subscription gets no new events.
+    Draining = 2,
+    /// It goes to a dead letter sink.
+    DeadLetter = 3,
 }
 
 /// The types of [`ToNode`].
@@ -133,7 +174,7 @@ pub struct Deliver {
     /// The event.
     #[prost(message, required, tag = "6")]
     pub event: Event,
-    /// Of the whole attempt.
+    /// Of the attempt, without its wait for a pod or a slot.
     #[prost(uint64, tag = "7")]
     pub timeout_millis: u64,
     /// Whether to send `Prefer: reply`, and to return an event in a 200 response.
@@ -156,8 +197,8 @@ pub struct Delivered {
     /// A valid event in a 200 response.
     #[prost(message, optional, tag = "4")]
     pub reply: Option<Event>,
-    /// The subscriber has not seen the event, for a cause that passes: the node is starting, stopping or overloaded, or held the
-    /// request for a Service that scales with its requests. The attempt does not count as a retry.
+    /// The subscriber has not seen the event, for a cause that passes: the node is starting, stopping or overloaded, or the
+    /// Service has no pod with room for the request. The attempt does not count as a retry.
     #[prost(bool, tag = "5")]
     pub is_postponed: bool,
 }

@@ -224,6 +224,8 @@ impl Server {
 
     /// Stops only the control plane, for a reload. Returns the API's listener.
     pub async fn suspend(self, parts: Parts) -> OwnedFd {
+        euston_database_service::finish_changes().await;
+        self.plane.finish_deliveries().await;
         self.plane.stop_events().await;
         self.member.hand_over().await;
         self.plane.stop(parts).await;

@@ -145,7 +145,9 @@ pub(super) const ROLES: &[RoleRow] = &[
                 "eventing.knative.dev",
                 "triggers/deadletters",
             ),
+            On("delete", "eventing.knative.dev", "triggers/backlog"),
             On(WRITE, "sources.knative.dev", "pingsources"),
+            On("delete", "sources.knative.dev", "pingsources/backlog"),
             On(
                 "delete,get,update",
                 "sources.knative.dev",

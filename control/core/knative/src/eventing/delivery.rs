@@ -70,8 +70,8 @@ impl Delivery {
         let timeout = duration(&timeout, Duration::from_millis(1)..=TIMEOUT_MAX, report);
         (field.child("retryAfterMax")).no_effect("it is not supported", report);
         let format = field.child("format");
-        if format.value != "binary" {
-            format.no_effect("events are delivered in binary mode", report);
+        if format.value != "binary" && format.value != "json" {
+            format.no_effect("the formats are binary and json", report);
         }
         let sink = field.child("deadLetterSink");
         let sink = sink.is_set().then(|| Destination::read(&sink, report));

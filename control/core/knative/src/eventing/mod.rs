@@ -6,6 +6,7 @@
 //! Follows <https://github.com/knative/specs/blob/main/specs/eventing/control-plane.md>.
 
 mod broker;
+mod controls;
 mod delivery;
 mod destination;
 mod fields;
@@ -25,6 +26,10 @@ use serde_json::Value;
 
 pub use self::broker::{
     ALLOWED_NAMESPACES, BACKLOG_SIZE, BrokerSettings, EVENT_SIZE, RETENTION, RETENTION_MAX,
+};
+pub use self::controls::{
+    CONCURRENCY, Controls, DELIVERY_FORMAT, DELIVERY_RETRIES, DELIVERY_TIMEOUT, DRAINING, HELD,
+    OUTGOING, OVERLAP, Overlap, PAUSED, RATE_LIMIT, REPLACES,
 };
 pub use self::delivery::{Delivery, RETRIES_MAX, TIMEOUT_MAX};
 pub use self::destination::{Destination, Reference};
@@ -109,6 +114,7 @@ impl Spec {
         let (report, mut spec) = (&mut findings, Self::default());
         let field = Field::new(&object["spec"], Path::new("spec"));
         check_annotations(kind, &meta, report);
+        report.extend(Controls::read(kind, &meta).1);
         match kind {
             Kind::Broker => {
                 report.extend(BrokerSettings::read(&meta).1);

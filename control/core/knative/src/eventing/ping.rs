@@ -58,8 +58,13 @@ impl Ping {
         let field = spec.child("schedule");
         let text = field.text(report).unwrap_or("* * * * *");
         let schedule = Schedule::parse(text, zone).map_err(|why| field.reject(why, report));
+        let schedule = schedule.ok()?;
+        let warnings = schedule.clock_changes().into_iter();
+        report.warnings.extend(
+            warnings.map(|what| format!("{}: {what}; choose another time, or UTC", field.path)),
+        );
         Some(Self {
-            schedule: schedule.ok()?,
+            schedule,
             schedule_text: Vec::from_iter(zone.into_iter().chain([text])).join(" "),
             attributes,
             data,

@@ -1,8 +1,13 @@
 //! The schedule of a PingSource: that of a CronJob, with an optional first field for the second.
 
 use euston_api::cron::{self, Calendar, time_zone, zone_of};
-use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
+
+/// The start of 2030. A zone's transitions from then on follow its current rules, so that a check needs no clock.
+const CURRENT_RULES: Timestamp = Timestamp::constant(1_893_456_000, 0);
+/// Those of eleven years, in which a transition falls on each of its possible dates.
+const TRANSITIONS: usize = 22;
 
 /// A parsed schedule with its time zone.
 #[derive(Clone, Debug)]
@@ -55,6 +60,39 @@ impl Schedule {
             true => Err("no time matches it".to_owned()),
             false => Ok(schedule),
         }
+    }
+
+    /// Describes a time of day that a clock change skips, and one that it repeats. An hourly schedule has neither.
+    pub(super) fn clock_changes(&self) -> Vec<String> {
+        let is_hourly = |one: &Calendar| (0..24).all(|hour| one.hours >> hour & 1 == 1);
+        if matches!(&self.minutes, cron::Schedule::Calendar(one) if is_hourly(one)) {
+            return Vec::new();
+        }
+        let (mut skipped, mut repeated) = (None, None);
+        for transition in self.zone.following(CURRENT_RULES).take(TRANSITIONS) {
+            let last = transition.timestamp() - SignedDuration::from_secs(1);
+            let (before, after) = (self.zone.to_offset(last), transition.offset());
+            // At the smaller offset, the affected times of day directly follow the transition.
+            let offset = before.min(after);
+            let end = last + before.duration_until(after).abs();
+            let next = self.minutes.next(last, &TimeZone::fixed(offset));
+            let time = next
+                .filter(|next| *next <= end)
+                .map(|next| offset.to_datetime(next));
+            match before < after {
+                true => skipped = skipped.or(time),
+                false => repeated = repeated.or(time),
+            }
+        }
+        let effects = [
+            (skipped, "does not fire when the clocks go forward"),
+            (repeated, "fires twice when the clocks go back"),
+        ];
+        let effects = effects.into_iter();
+        Vec::from_iter(
+            effects
+                .filter_map(|(time, effect)| Some(format!("{} {effect}", time?.strftime("%H:%M")))),
+        )
     }
 
     /// The first scheduled Unix time after `after`.

@@ -7,7 +7,9 @@ use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 use serde_json::{Value, json};
 
 use super::Kind::{Broker, PingSource, Trigger};
-use super::{BrokerSettings, Filter, Kind, Schedule, Spec, apply_defaults, fuzz, validate_update};
+use super::{
+    BrokerSettings, Controls, Filter, Kind, Schedule, Spec, apply_defaults, fuzz, validate_update,
+};
 
 fn service() -> Value {
     json!({"apiVersion": "v1", "kind": "Service", "name": "shop"})
@@ -97,7 +99,7 @@ fn settings_without_an_effect_cause_warnings() {
     let annotations =
         json!({"eventing.knative.dev/broker.class": "Kafka", "eventing.knative.dev/creator": "a"});
     let config = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "a"});
-    let spec = json!({"config": config, "delivery": {"format": "json"}});
+    let spec = json!({"config": config, "delivery": {"format": "xml"}});
     let (_, report) = Spec::read(
         Broker,
         &json!({"metadata": {"annotations": annotations}, "spec": spec}),
@@ -240,6 +242,60 @@ fn a_schedule_may_have_seconds_a_descriptor_and_a_time_zone() {
             "{text}"
         );
     }
+}
+
+#[test]
+fn a_daily_time_that_a_clock_change_skips_or_repeats_causes_a_warning() {
+    for (schedule, zone, expect) in [
+        (
+            "0 2 * * *",
+            "Europe/Berlin",
+            &["02:00 does not fire", "02:00 fires twice"][..],
+        ),
+        ("30 1 * * *", "America/New_York", &["01:30 fires twice"]),
+        ("59 2 * * sun", "America/New_York", &["02:59 does not fire"]),
+        ("0 3 * * *", "Europe/Berlin", &[]),
+        ("0 2 * * mon", "Europe/Berlin", &[]),
+        ("0 * * * *", "Europe/Berlin", &[]),
+        ("0 2 * * *", "Asia/Tokyo", &[]),
+    ] {
+        let spec = spec(PingSource, &json!({"schedule": schedule, "timezone": zone}));
+        let warnings = Spec::read(PingSource, &json!({"spec": spec})).1.warnings;
+        assert_eq!(warnings.len(), expect.len(), "{schedule}: {warnings:?}");
+        for (warning, expect) in warnings.iter().zip(expect) {
+            assert!(warning.contains(expect), "{warning}");
+        }
+    }
+}
+
+#[test]
+fn controls_are_validated_and_have_no_effect_on_a_broker() {
+    let read = |kind, name: &str, value: &str| {
+        let meta = json!({"annotations": {format!("euston.dev/{name}"): value}});
+        Controls::read(kind, &serde_json::from_value(meta).unwrap())
+    };
+    for (name, valid, invalid) in [
+        ("concurrency", "1", "0"),
+        ("rate-limit", "2/s", "0/s"),
+        ("rate-limit", "1/h", "2"),
+        ("delivery-timeout", "24h", "0s"),
+        ("delivery-retries", "0", "-1"),
+        ("delivery-format", "json", "xml"),
+        ("overlap", "skip", "never"),
+        ("paused", "true", "yes"),
+        ("draining", "true", ""),
+        ("replaces", "a, b", "a/b"),
+    ] {
+        assert_ne!(
+            read(PingSource, name, valid).0,
+            Controls::default(),
+            "{name}"
+        );
+        assert_eq!(read(PingSource, name, invalid).1.errors.len(), 1, "{name}");
+        assert_eq!(read(Broker, name, valid).1.warnings.len(), 1, "{name}");
+    }
+    let interval = read(Trigger, "rate-limit", "30/m").0.interval;
+    assert_eq!(interval, Some(Duration::from_secs(2)));
 }
 
 fn seeds() -> [Value; 2] {

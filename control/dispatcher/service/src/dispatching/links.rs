@@ -13,6 +13,7 @@ use euston_tls::HttpsClient;
 use http::StatusCode;
 use k8s_openapi::api::core::v1::Node;
 use tokio::sync::Notify;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -24,6 +25,8 @@ const REDIAL_MAX: Duration = Duration::from_secs(4);
 const REDIAL_UNSUPPORTED: Duration = Duration::from_secs(300);
 /// A node that has had no link for this long is reported, once.
 const WARN_AFTER: Duration = Duration::from_secs(60);
+/// The links of a node's replaced processes that may still complete deliveries.
+const REPLACED_MAX: usize = 4;
 
 /// The task of one node. Dropping it closes the link.
 struct Link {
@@ -95,6 +98,7 @@ async fn keep_open(
     node_changed: Arc<Notify>,
 ) {
     let (mut delay, mut warn_at) = (REDIAL_MIN, Some(Instant::now() + WARN_AFTER));
+    let mut links = JoinSet::new();
     loop {
         let url = format!("https://{address}{PATH}");
         let dialed = timeout(DIAL_TIMEOUT, Box::pin(dial(&https, url, PROTOCOL))).await;
@@ -105,8 +109,19 @@ async fn keep_open(
         match dialed {
             Ok(Ok(Ok(wire))) => {
                 let opened = Instant::now();
-                let result = dispatcher.serve_link(&node, wire).await;
-                tracing::debug!(%node, ?result, "the event link ended");
+                let (dispatcher, node, vacant) =
+                    (dispatcher.clone(), node.clone(), Arc::new(Notify::new()));
+                let ended = vacant.clone();
+                while links.try_join_next().is_some() {}
+                if links.len() > REPLACED_MAX {
+                    links.abort_all();
+                }
+                links.spawn(async move {
+                    let result = dispatcher.serve_replaceable_link(&node, wire, &ended).await;
+                    tracing::debug!(%node, ?result, "the event link ended");
+                    ended.notify_one();
+                });
+                vacant.notified().await;
                 if opened.elapsed() > REDIAL_MAX {
                     delay = REDIAL_MIN;
                 }

@@ -15,6 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Longer than [`Dispatcher::run`] takes to return.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// As long as a reload waits for other requests.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the successive dispatchers of one server share.
 #[derive(Clone)]
@@ -83,6 +85,20 @@ impl Events {
             }
         };
         (dispatcher, run)
+    }
+
+    /// Lets long deliveries end before [`Self::stop`]. Short ones and publishing continue meanwhile.
+    pub async fn finish_deliveries(&self) {
+        let current = self.current.borrow().clone();
+        if let Some(dispatcher) = current
+            && tokio::time::timeout(FINISH_TIMEOUT, dispatcher.finish_deliveries())
+                .await
+                .is_err()
+        {
+            tracing::warn!(
+                "deliveries that did not end within {FINISH_TIMEOUT:?} will be repeated"
+            );
+        }
     }
 
     /// Stops dispatching permanently, and waits until the results of deliveries in progress are stored.

@@ -7,7 +7,9 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use serde_json::value::{RawValue, Value};
 
-use super::{DATA_CONTENT_TYPE, Event, InvalidEvent, OPTIONAL, REQUIRED, media_type};
+use super::{
+    DATA_CONTENT_TYPE, Event, InvalidEvent, OPTIONAL, REQUIRED, TRACE_CONTEXT, media_type,
+};
 
 const DATA: &str = "data";
 const DATA_BASE64: &str = "data_base64";
@@ -36,6 +38,54 @@ impl Event {
             };
         }
         object.into()
+    }
+
+    /// A wrapper for which [`Self::to_http`] gives this event in structured mode. JSON data keeps its bytes, so that no
+    /// number is rounded.
+    #[must_use]
+    pub fn to_structured(&self) -> Self {
+        let member = |(name, value): (&String, &String)| {
+            format!("{}:{}", Value::from(&**name), Value::from(&**value))
+        };
+        let mut members = Vec::from_iter(self.attributes.iter().map(member));
+        if !self.data.is_empty() {
+            members.push(match self.data_as_json() {
+                Some(json) => format!(r#""{DATA}":{json}"#),
+                None => format!(
+                    r#""{DATA_BASE64}":"{}""#,
+                    BASE64_STANDARD.encode(&self.data)
+                ),
+            });
+        }
+        let context = TRACE_CONTEXT.iter();
+        let context =
+            context.filter_map(|&name| Some((name.to_owned(), self.get(name)?.to_owned())));
+        let mut wrapper = Self {
+            attributes: context.collect(),
+            data: format!("{{{}}}", members.join(",")).into(),
+        };
+        wrapper.set(
+            DATA_CONTENT_TYPE,
+            "application/cloudevents+json; charset=utf-8",
+        );
+        wrapper
+    }
+
+    fn data_as_json(&self) -> Option<String> {
+        let (type_, text) = (
+            self.get(DATA_CONTENT_TYPE)?,
+            str::from_utf8(&self.data).ok()?,
+        );
+        if is_json(type_) {
+            return serde_json::from_str::<&RawValue>(text)
+                .ok()
+                .map(RawValue::to_string);
+        }
+        let json = media_type(type_)
+            .starts_with("text/")
+            .then(|| Value::from(text).to_string());
+        // Escapes can make text six times as long, and a message has room only for Base64.
+        json.filter(|json| json.len() <= super::EVENT_BYTES_MAX / 3 * 4)
     }
 }
 

@@ -1,0 +1,115 @@
+//! Pausing, purging, draining, structured mode and loops.
+
+use euston_events::Event;
+use euston_events::config::Phase;
+
+use super::waiting::delayed;
+use super::*;
+use crate::engine::loops::REPLIES_MAX;
+
+#[test]
+fn a_purge_deletes_events_in_every_state_but_no_dead_letter() {
+    let mut world = World::new(u64::MAX, vec![("a", any())]);
+    world.control("a", |controls| controls.concurrency = Some(1));
+    for status in [400, 500] {
+        world.publish(event(1, "t", 10)).unwrap();
+        world.respond_to_all(status);
+    }
+    for event in [event(2, "t", 10), event(3, "t", 10), delayed(4, "5")] {
+        world.publish(event).unwrap();
+    }
+    for n in [5, 6] {
+        world
+            .engine
+            .publish(Producer::User, &broker(), event(n, "t", 10), n);
+        world.begin_commit();
+    }
+    world.engine.purge(&key("a"), 0);
+    assert_eq!((world.result(), world.counts("a")), (Ok(5), (0, 1)));
+    world.publish(event(7, "t", 10)).unwrap();
+    let running = world.deliveries.remove(0);
+    assert!(world.deliveries.is_empty(), "a purged delivery still runs");
+    world.respond(&running, 200, Some(event(8, "t", 10)));
+    world.settle();
+    world.crash();
+    world.wait(10 * SECOND);
+    assert_eq!(number(&world.respond_to_all(202)[0].event), 7);
+    assert_eq!(world.counts("a"), (0, 1));
+}
+
+#[test]
+fn a_renamed_trigger_drains_without_a_duplicate_or_a_gap() {
+    let mut world = World::new(u64::MAX, vec![("old", any()), ("new", any())]);
+    let phase = |world: &World| world.engine.progress(&key("old")).unwrap().phase;
+    world.control("new", |controls| controls.replaces = vec!["old".into()]);
+    world
+        .engine
+        .publish(Producer::User, &broker(), event(1, "t", 1), 1);
+    world.control("old", |controls| {
+        (controls.is_draining, controls.is_paused) = (true, true)
+    });
+    world.publish(event(2, "t", 1)).unwrap();
+    assert_eq!(world.respond_to_all(202).len(), 1);
+    assert_eq!(
+        (phase(&world), world.counts("old")),
+        (Phase::Paused, (1, 0))
+    );
+    world.control("old", |controls| controls.is_paused = false);
+    assert_eq!(phase(&world), Phase::Draining);
+    assert_eq!(number(&world.respond_to_all(202)[0].event), 1);
+    assert_eq!(phase(&world), Phase::Drained);
+    world.control("old", |controls| {
+        (controls.is_draining, controls.replaces) = (false, vec!["new".into()])
+    });
+    world.publish(event(3, "t", 1)).unwrap();
+    assert_eq!(world.respond_to_all(202).len(), 1);
+}
+
+#[test]
+fn a_structured_delivery_keeps_attributes_and_numbers() {
+    let mut world = World::new(u64::MAX, vec![("a", any())]);
+    world.control("a", |controls| controls.is_structured = true);
+    let mut sent = event(1, "t", 0);
+    sent.set("subject", "Müller a%2Fb");
+    sent.set("datacontenttype", "application/json");
+    sent.data = "[123456789012345678901234567890]".into();
+    world.publish(sent.clone()).unwrap();
+    let (headers, body) = world.deliveries[0].event.to_http();
+    assert!(str::from_utf8(&body).unwrap().contains("Müller a%2Fb"));
+    assert_eq!(Event::from_http(&headers, body).unwrap().data, sent.data);
+}
+
+#[test]
+fn a_loop_of_replies_that_doubles_is_bounded_in_total() {
+    let mut world = World::new(u64::MAX, vec![("a", any()), ("b", any())]);
+    world.publish(event(1, "t", 1)).unwrap();
+    let mut count = 0;
+    while !world.deliveries.is_empty() {
+        for deliver in std::mem::take(&mut world.deliveries) {
+            world.respond(&deliver, 200, Some(event(2, "t", 1)));
+            count += 1;
+        }
+        world.settle();
+        assert!(count <= 2 * (1 + 2 * REPLIES_MAX));
+    }
+    assert!(world.status("a").last_error.unwrap().contains("loop"));
+}
+
+#[test]
+fn before_a_stop_only_short_deliveries_start() {
+    let mut world = World::new(
+        u64::MAX,
+        vec![("short", of_type("s")), ("long", of_type("l"))],
+    );
+    world.publish(event(1, "s", 1)).unwrap();
+    world.respond_to_all(202);
+    world.publish(event(2, "l", 1)).unwrap();
+    world.engine.is_finishing = true;
+    assert!(world.engine.has_long_flights());
+    world.wait(10 * SECOND);
+    world.respond_to_all(202);
+    for type_ in ["s", "l"] {
+        world.publish(event(3, type_, 1)).unwrap();
+    }
+    assert!(world.deliveries.len() == 1 && !world.engine.has_long_flights());
+}

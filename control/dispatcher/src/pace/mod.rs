@@ -1,0 +1,78 @@
+//! Congestion control: when a subscription may start a delivery. Times are milliseconds.
+//!
+//! A backlog should wait in the dispatcher, where it has no timeout. [`Window`] bounds the deliveries in flight, and [`Throttle`]
+//! their rate.
+
+mod throttle;
+mod window;
+
+use euston_events::config::Controls;
+
+use self::throttle::{Spacing, Throttle};
+use self::window::Window;
+
+/// How a delivery began.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Start {
+    pub(crate) at: u64,
+    /// Including this one.
+    in_flight: usize,
+    /// It replaced a completed delivery, ahead of the throttle's rate.
+    is_refill: bool,
+}
+
+impl Start {
+    /// For an attempt that does not go to the subscriber.
+    pub(crate) fn unpaced(at: u64) -> Self {
+        Self {
+            at,
+            in_flight: 0,
+            is_refill: false,
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Pace {
+    pub(crate) window: Window,
+    pub(crate) throttle: Throttle,
+    /// For the user's rate limit.
+    spacing: Spacing,
+}
+
+impl Pace {
+    /// When another delivery may start; `None` until one ends.
+    pub(crate) fn next_start(&self, in_flight: usize, controls: &Controls) -> Option<u64> {
+        if controls
+            .concurrency
+            .is_some_and(|max| in_flight >= max as usize)
+        {
+            return None;
+        }
+        let limited = interval(controls).map_or(0, |interval| self.spacing.next(interval));
+        Some(
+            self.window
+                .next_start(in_flight)?
+                .max(self.throttle.next_start())
+                .max(limited),
+        )
+    }
+
+    pub(crate) fn start(&mut self, now: u64, in_flight: usize, controls: &Controls) -> Start {
+        self.spacing.start(now, interval(controls).unwrap_or(0.0));
+        Start {
+            at: now,
+            in_flight: in_flight + 1,
+            is_refill: self.throttle.start(now),
+        }
+    }
+
+    /// Forgets what it has measured.
+    pub(crate) fn reset(&mut self) {
+        (self.window, self.throttle) = Default::default();
+    }
+}
+
+fn interval(controls: &Controls) -> Option<f64> {
+    controls.interval.map(|time| time.as_secs_f64() * 1000.0)
+}
