@@ -4,7 +4,7 @@ set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
 
 packages=()
-for pair in cc:build-essential curl:curl git:git ip:iproute2 kill:procps nft:nftables npm:npm readelf:binutils script:bsdutils unshare:util-linux; do
+for pair in age:age cc:build-essential curl:curl git:git ip:iproute2 kill:procps nft:nftables npm:npm readelf:binutils script:bsdutils unshare:util-linux; do
     type -P "${pair%:*}" >/dev/null || packages+=("${pair#*:}")
 done
 command -v chromium chromium-browser google-chrome >/dev/null || packages+=(chromium)

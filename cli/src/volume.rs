@@ -16,7 +16,7 @@ use tempfile::NamedTempFile;
 use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
 
-use crate::backup::{self, S3Args};
+use crate::backup::FromBackupArgs;
 use crate::global::Global;
 use crate::output::Format;
 use crate::partial_file::PartialFile;
@@ -55,9 +55,6 @@ enum VolumeCommand {
             conflicts_with = "from_backup"
         )]
         file: Option<PathBuf>,
-        /// Take the claim's files from this backup, or from the newest one in this directory or S3 prefix
-        #[arg(long, value_name = "LOCATION")]
-        from_backup: Option<String>,
         /// Replace the files that the claim has
         #[arg(long)]
         replace: bool,
@@ -65,7 +62,7 @@ enum VolumeCommand {
         #[arg(long, value_name = "NODE")]
         to: Option<String>,
         #[command(flatten)]
-        s3: S3Args,
+        backup: FromBackupArgs,
     },
     /// Move a claim's files to another node. Its pods are stopped meanwhile
     Move {
@@ -116,19 +113,14 @@ pub(crate) async fn run(args: VolumeArgs, global: &Global) -> anyhow::Result<()>
         }
         Import {
             file,
-            from_backup,
             replace,
             to,
-            s3,
+            backup,
             ..
         } => {
-            let s3 = s3.options();
-            s3.check_used(from_backup.iter())?;
             let imported = async {
-                let extracted = match &from_backup {
-                    Some(source) => Some(
-                        backup::extract_claim(source, &s3, &claim.namespace, &claim.name).await?,
-                    ),
+                let extracted = match backup.find().await? {
+                    Some(archive) => Some(archive.claim(&claim.namespace, &claim.name).await?),
                     None => None,
                 };
                 let path = extracted.as_ref().map(NamedTempFile::path);

@@ -10,6 +10,7 @@ mod compat;
 mod convergence;
 mod databases;
 mod disk;
+mod encrypted_backup;
 mod encryption;
 mod event_routes;
 mod events;

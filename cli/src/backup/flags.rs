@@ -1,11 +1,11 @@
-//! The flags for S3 and for scheduled backups.
+//! The flags for S3, for reading from a backup, and for scheduled backups.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use euston_api::quantity::Quantity;
-use euston_backup::{S3Options, ScheduleOptions};
+use euston_backup::{Recipient, S3Options, ScheduleOptions};
 
 use crate::parse::duration;
 
@@ -51,6 +51,25 @@ impl S3Args {
 }
 
 #[derive(Args, Debug, Clone)]
+pub(crate) struct IdentityArgs {
+    /// File from `age-keygen` with the private key of an encrypted backup
+    #[arg(long, value_name = "FILE")]
+    pub(super) age_identity: Option<PathBuf>,
+}
+
+/// For commands that import one part of a backup instead of a file.
+#[derive(Args, Debug, Clone)]
+pub(crate) struct FromBackupArgs {
+    /// Take the data from this backup, or from the newest one in this directory or S3 prefix
+    #[arg(long, value_name = "LOCATION")]
+    pub(super) from_backup: Option<String>,
+    #[command(flatten)]
+    pub(super) identity: IdentityArgs,
+    #[command(flatten)]
+    pub(super) s3: S3Args,
+}
+
+#[derive(Args, Debug, Clone)]
 pub(crate) struct ScheduleArgs {
     /// Save backups on a schedule to this directory or to s3://BUCKET/PREFIX
     #[arg(long, value_name = "LOCATION")]
@@ -62,6 +81,9 @@ pub(crate) struct ScheduleArgs {
     #[arg(long, value_name = "N", default_value_t = 14, requires = "backup_to",
         value_parser = clap::value_parser!(u32).range(1..))]
     backup_keep: u32,
+    /// Encrypt scheduled backups to this public key from `age-keygen`; may be repeated
+    #[arg(long, value_name = "KEY", requires = "backup_to")]
+    backup_age_recipient: Vec<Recipient>,
 }
 
 impl ScheduleArgs {
@@ -73,6 +95,7 @@ impl ScheduleArgs {
             self.backup_interval,
             keep,
             s3.options(),
+            self.backup_age_recipient.clone(),
         ))
     }
 }

@@ -1,11 +1,12 @@
 //! `euston backup`: objects, images, volumes and CA in one archive.
 
+mod extract;
 mod flags;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::{Args, Subcommand};
 use euston_backup::archive::Contents;
 use euston_backup::catalog::{self, Clusters};
@@ -15,18 +16,18 @@ use euston_backup::selection::Listed;
 use euston_backup::service::ARCHIVE_PATH;
 use euston_backup::transfer::{self, Depth};
 use euston_backup::volume_entries::State;
-use euston_backup::{Restore, S3Options};
+use euston_backup::{Identities, Recipient, Restore, S3Options};
 use euston_machine::machine;
 use http::Method;
 use jiff::Timestamp;
 use serde_json::json;
-use tempfile::NamedTempFile;
 
 use crate::global::Global;
 use crate::output::Format;
 use crate::parse::duration;
 use crate::{cluster, output, streaming};
-pub(crate) use flags::{S3Args, ScheduleArgs};
+use flags::IdentityArgs;
+pub(crate) use flags::{FromBackupArgs, S3Args, ScheduleArgs};
 
 /// The default time for nodes to reconnect after a restore: three lease renewals.
 pub(crate) const NODE_GRACE: &str = "30s";
@@ -47,6 +48,9 @@ enum BackupCommand {
     Save {
         /// A new file or s3://BUCKET/KEY.tar; or a directory or s3://BUCKET/PREFIX, for a generated name
         location: String,
+        /// Encrypt the backup to this public key from `age-keygen`; may be repeated
+        #[arg(long, value_name = "KEY")]
+        age_recipient: Vec<Recipient>,
     },
     /// List the backups with generated names, oldest first
     List {
@@ -57,6 +61,8 @@ enum BackupCommand {
     Verify {
         /// A file or s3://BUCKET/KEY.tar; or a directory or s3://BUCKET/PREFIX, for its newest backup
         location: String,
+        #[command(flatten)]
+        identity: IdentityArgs,
     },
     /// Restore a backup into an empty data directory. `euston server --restore-from` also starts the server
     Restore {
@@ -71,6 +77,8 @@ enum BackupCommand {
         /// How long the backup's nodes have to reconnect before their pods and volumes go to other nodes
         #[arg(long, value_name = "DURATION", value_parser = duration, default_value = NODE_GRACE)]
         node_grace: Duration,
+        #[command(flatten)]
+        identity: IdentityArgs,
     },
 }
 
@@ -81,21 +89,21 @@ enum BackupCommand {
 pub(crate) async fn run(args: BackupArgs, global: &Global) -> anyhow::Result<()> {
     use BackupCommand::{List, Save, Verify};
     let (s3, format) = (&args.s3.options(), global.output);
-    let (Save { location }
+    let (Save { location, .. }
     | List { location }
-    | Verify { location }
+    | Verify { location, .. }
     | BackupCommand::Restore { location, .. }) = &args.command;
     s3.check_used([location].into_iter())?;
     match &args.command {
-        Save { .. } => Box::pin(save(location, s3, global)).await,
+        Save { age_recipient, .. } => Box::pin(save(location, s3, age_recipient, global)).await,
         List { .. } => list(&Location::new(location, s3)?, format).await,
-        Verify { .. } => {
-            let (location, name) = catalog::find(location, s3, Clusters::TakeNewest).await?;
+        Verify { identity, .. } => {
+            let identities = &Identities::read(identity.age_identity.as_deref())?;
+            let (location, name) =
+                catalog::find(location, s3, identities, Clusters::TakeNewest).await?;
             let (archive, scratch) = (location.describe(&name), scratch()?);
             let depth = Depth::Store(scratch.path().to_owned());
-            let verified =
-                async { transfer::verify(location.open(&name).await?, depth, None).await };
-            let contents = Box::pin(verified)
+            let contents = transfer::verify(&location, &name, identities, depth)
                 .await
                 .with_context(|| format!("cannot verify {archive}"))?;
             show(&archive, &contents, format)?;
@@ -105,11 +113,13 @@ pub(crate) async fn run(args: BackupArgs, global: &Global) -> anyhow::Result<()>
             name,
             data_dir,
             node_grace,
+            identity,
             ..
         } => {
             let request = Restore {
                 source: location,
                 s3,
+                identity: identity.age_identity.as_deref(),
                 name: &machine::name(name.as_deref())?,
                 data_dir,
                 node_grace: *node_grace,
@@ -124,11 +134,21 @@ fn scratch() -> anyhow::Result<tempfile::TempDir> {
     tempfile::tempdir().context("cannot create a temporary directory")
 }
 
-async fn save(text: &str, s3: &S3Options, global: &Global) -> anyhow::Result<()> {
+async fn save(
+    text: &str,
+    s3: &S3Options,
+    recipients: &[Recipient],
+    global: &Global,
+) -> anyhow::Result<()> {
     let (location, name) = Location::with_name(text, s3)?;
     let name = name.unwrap_or_else(|| {
         let (time, origin) = (Timestamp::now(), MANUAL.to_owned());
-        Name { time, origin }.to_string()
+        Name {
+            time,
+            origin,
+            is_encrypted: !recipients.is_empty(),
+        }
+        .to_string()
     });
     let (client, url) = cluster::connect(global).await?;
     let (archive, scratch) = (location.describe(&name), scratch()?);
@@ -143,6 +163,7 @@ async fn save(text: &str, s3: &S3Options, global: &Global) -> anyhow::Result<()>
             Depth::Store(scratch.path().to_owned()),
             &location,
             &name,
+            recipients,
         )
         .await
     };
@@ -153,32 +174,11 @@ async fn save(text: &str, s3: &S3Options, global: &Global) -> anyhow::Result<()>
     contents.check_intact()
 }
 
-/// Verifies a backup, and returns the files of one of its claims as a tar archive.
-///
-/// # Errors
-/// When the backup cannot be read, or lacks those files.
-pub(crate) async fn extract_claim(
-    source: &str,
-    s3: &S3Options,
-    namespace: &str,
-    claim: &str,
-) -> anyhow::Result<NamedTempFile> {
-    let (location, name) = catalog::find(source, s3, Clusters::Refuse).await?;
-    let (archive, key) = (location.describe(&name), format!("{namespace}/{claim}"));
-    let file = NamedTempFile::new().context("cannot create a temporary file")?;
-    let depth = Depth::Claim(key.clone(), file.path().to_owned());
-    let verified = async { transfer::verify(location.open(&name).await?, depth, None).await };
-    let contents = Box::pin(verified).await;
-    let contents = contents.with_context(|| format!("cannot read {archive}"))?;
-    match contents.volumes.iter().find(|volume| volume.key() == key) {
-        Some(volume) if volume.state == State::Saved => Ok(file),
-        Some(volume) => bail!("{archive} lacks the files of {volume}. Name an older archive"),
-        None => bail!("{archive} has no files of {key}"),
-    }
-}
-
 async fn list(location: &Location, format: Format) -> anyhow::Result<()> {
-    let (backups, now) = (catalog::list(location, |_| true).await?, Timestamp::now());
+    let (backups, now) = (
+        catalog::list(location, &Identities::default(), |_| true).await?,
+        Timestamp::now(),
+    );
     let path = |one: &Listed| location.describe(&one.name.to_string());
     match format {
         Format::Json => {
@@ -186,7 +186,7 @@ async fn list(location: &Location, format: Format) -> anyhow::Result<()> {
                 json!({
                     "archive": path(one), "created": one.name.time, "bytes": one.bytes, "scheduled": one.name.origin != MANUAL,
                     "clusterId": one.cluster, "future": one.is_in_future(now), "missingVolumes": one.missing_volumes(),
-                    "damagedDatabases": one.damaged_databases(),
+                    "damagedDatabases": one.damaged_databases(), "encrypted": one.name.is_encrypted,
                 })
             };
             output::json(&backups.iter().map(entry).collect::<Vec<_>>())
@@ -240,8 +240,13 @@ fn show(archive: &str, contents: &Contents, format: Format) -> anyhow::Result<()
                 .chain(damaged.map(|one| format!("  damaged   {one}\n")))
                 .collect();
             output::text(&format!(
-                "{archive}: verified, {}\n  created   {:.0} by Euston {}\n  cluster   {}\n  holds     all objects{}, the CA, {} image blobs, the files of {} of {} claims\n{lacks}",
+                "{archive}: verified, {}, {}\n  created   {:.0} by Euston {}\n  cluster   {}\n  holds     all objects{}, the CA, {} image blobs, the files of {} of {} claims\n{lacks}",
                 output::size(contents.bytes),
+                if contents.encrypted {
+                    "encrypted"
+                } else {
+                    "not encrypted"
+                },
                 manifest.created,
                 manifest.version,
                 manifest.cluster_id,

@@ -18,6 +18,21 @@ use crate::{cluster, output};
 pub(crate) use flags::EncryptionArgs;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(280);
+/// What encryption at rest does not cover, by place.
+const UNENCRYPTED: [(&str, &str); 3] = [
+    (
+        "servers",
+        "all other objects, key-value entries, databases and their history, blobs, events, images, the CA's key and tokens",
+    ),
+    (
+        "nodes",
+        "copies of databases, volumes, images, logs, the node's key, and the Secrets of its pods",
+    ),
+    (
+        "backups",
+        "the servers' data above and volumes, unless saved with --age-recipient or --backup-age-recipient",
+    ),
+];
 
 #[derive(Subcommand, Debug, Clone)]
 pub(crate) enum EncryptionCommand {
@@ -74,8 +89,19 @@ pub(crate) async fn run(command: EncryptionCommand, global: &Global) -> anyhow::
         response => response.with_context(|| format!("cannot reach {url}"))?,
     };
     match global.output {
-        Format::Json => output::json(&report)?,
-        Format::Text => output::text(&text(&report))?,
+        Format::Json => {
+            let mut shown = serde_json::to_value(&report)?;
+            shown["unencrypted"] = UNENCRYPTED.into_iter().collect();
+            output::json(&shown)?;
+        }
+        Format::Text => {
+            let places = UNENCRYPTED.map(|(place, data)| format!("  {place:<12}{data}\n"));
+            output::text(&format!(
+                "{}It covers only Secrets and signing keys. These stay in plaintext:\n{}",
+                text(&report),
+                places.concat()
+            ))?;
+        }
     }
     let problems = report.problems();
     ensure!(problems.is_empty(), "{}", problems.join("; "));

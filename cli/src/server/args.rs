@@ -112,6 +112,9 @@ pub(crate) struct OperationsOptions {
     /// How long the nodes of the restored backup have to reconnect before their pods and volumes go to other nodes
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = NODE_GRACE, requires = "restore_from")]
     pub(super) restore_node_grace: Duration,
+    /// File from `age-keygen` with the private key of the backup to restore. It can be deleted afterwards
+    #[arg(long, value_name = "FILE", requires = "restore_from")]
+    pub(super) age_identity: Option<PathBuf>,
     #[command(flatten)]
     pub(super) s3: S3Args,
 }

@@ -34,6 +34,7 @@ pub(crate) async fn prepare(args: &ServerArgs) -> anyhow::Result<()> {
         let restore = Restore {
             source,
             s3: &s3,
+            identity: flags.age_identity.as_deref(),
             name: &name,
             data_dir: &args.data_dir,
             node_grace: flags.restore_node_grace,

@@ -23,6 +23,7 @@ use euston_tls::Authority;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::encryption;
 use crate::files::create;
 use crate::volume_entries;
 use crate::volume_entries::{Destination, Volume};
@@ -34,11 +35,11 @@ const BLOBS: &str = "images/blobs";
 /// The file in which the pieces of the snapshot are joined.
 pub(crate) const SNAPSHOT: &str = "snapshot.db";
 /// The same for the data log.
-pub(crate) const DATA_SNAPSHOT: &str = "data-log.db";
+pub const DATA_SNAPSHOT: &str = "data-log.db";
 pub(crate) const DAMAGED: &str = "data/damaged";
 const DAMAGED_BYTES_MAX: u64 = 16 << 20;
 const MANIFEST: &str = "backup.json";
-pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 10;
+const MANIFEST_BYTES_MAX: u64 = 64 << 10;
 const CHECKSUM: &str = "checksum";
 const CHECKSUM_BYTES: usize = 64;
 const BLOCK: usize = 512;
@@ -71,6 +72,7 @@ pub struct Contents {
     pub volumes: Vec<Volume>,
     /// The databases that are restored as damaged, as `NAMESPACE/NAME`; `events` for backlogs of Triggers.
     pub damaged_databases: Vec<String>,
+    pub encrypted: bool,
 }
 
 impl Contents {
@@ -96,6 +98,8 @@ pub(crate) enum Extract<'a> {
     Nothing,
     Snapshot(&'a Path),
     All(&'a Path),
+    /// The data log's snapshot, into this directory.
+    Data(&'a Path),
     /// The files of the claim `NAMESPACE/NAME`, into an existing file.
     Claim(&'a str, &'a Path),
 }
@@ -235,11 +239,12 @@ fn parse_blob(name: &str) -> Option<Digest> {
 
 /// Whether a file with these first 100 bytes is a backup.
 pub fn is_archive(start: &[u8]) -> bool {
-    start.split(|byte| *byte == 0).next() == Some(MANIFEST.as_bytes())
+    start.starts_with(encryption::MAGIC)
+        || start.split(|byte| *byte == 0).next() == Some(MANIFEST.as_bytes())
 }
 
 /// The manifest in the first bytes of an archive, unverified.
-pub(crate) fn peek(start: &[u8]) -> Option<Manifest> {
+pub(crate) fn peek(start: impl Read) -> Option<Manifest> {
     let mut archive = tar::Archive::new(start);
     read_manifest(archive.entries().ok()?.raw(true).next()?.ok()?).ok()
 }
@@ -253,21 +258,26 @@ pub(crate) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
     let mut entries = archive.entries()?.raw(true);
     let manifest = match entries.next() {
         Some(Ok(first)) if *first.path_bytes() == *MANIFEST.as_bytes() => read_manifest(first)?,
+        Some(Err(error)) if error.kind() != io::ErrorKind::Other => {
+            bail!("the archive is damaged or truncated: {error}")
+        }
         _ => bail!(
             "it is not a backup archive; a file from `euston snapshot save` is for `euston snapshot restore`"
         ),
     };
     let mut snapshot = match extract {
-        Extract::Nothing | Extract::Claim(..) => None,
+        Extract::Nothing | Extract::Claim(..) | Extract::Data(_) => None,
         Extract::Snapshot(dir) | Extract::All(dir) => Some(create(&dir.join(SNAPSHOT))?),
     };
     let mut volumes = volume_entries::Reader::new(match extract {
         Extract::All(dir) => Destination::Directory(dir.join(volume_entries::STAGED)),
         Extract::Claim(claim, file) => Destination::Claim(claim, file),
-        Extract::Nothing | Extract::Snapshot(_) => Destination::Discard,
+        Extract::Nothing | Extract::Snapshot(_) | Extract::Data(_) => Destination::Discard,
     });
     let mut data = match extract {
-        Extract::All(dir) if manifest.databases => Some(create(&dir.join(DATA_SNAPSHOT))?),
+        Extract::All(dir) | Extract::Data(dir) if manifest.databases => {
+            Some(create(&dir.join(DATA_SNAPSHOT))?)
+        }
         _ => None,
     };
     let (mut pieces, mut data_pieces, mut blobs, mut ca_files) = (0, 0, 0, 0);
@@ -353,6 +363,7 @@ pub(crate) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
         manifest,
         bytes,
         volumes: volumes.finish()?,
+        encrypted: false,
         damaged_databases: String::from_utf8_lossy(&damaged)
             .lines()
             .map(str::to_owned)

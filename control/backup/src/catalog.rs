@@ -12,6 +12,7 @@ use jiff::Timestamp;
 
 use crate::archive;
 use crate::archive::Contents;
+use crate::encryption::Identities;
 use crate::location::Location;
 use crate::names::{MANUAL, Name};
 use crate::s3_options::S3Options;
@@ -20,6 +21,8 @@ use crate::selection::{DATABASE, Listed};
 use crate::volume_entries::Volume;
 
 const MISSING_BYTES_MAX: usize = 16 << 20;
+/// Holds the manifest, also after the header of age and in its first chunk of 64 KiB.
+const START_BYTES: usize = 256 << 10;
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Files that are read at a time.
 const CONCURRENCY: usize = 8;
@@ -45,6 +48,7 @@ async fn read_start(location: &Location, name: &str, bytes_max: usize) -> anyhow
 /// The archives with generated names that `is_wanted` accepts, oldest first.
 pub async fn list(
     location: &Location,
+    identities: &Identities,
     is_wanted: impl Fn(&Name) -> bool,
 ) -> anyhow::Result<Vec<Listed>> {
     let files = location.files().await?;
@@ -56,13 +60,15 @@ pub async fn list(
         }
     }
     found.sort();
-    let all = futures::stream::iter(found)
-        .map(|(name, bytes, is_incomplete)| describe(location, name, bytes, is_incomplete));
+    let all = futures::stream::iter(found).map(|(name, bytes, is_incomplete)| {
+        describe(location, identities, name, bytes, is_incomplete)
+    });
     all.buffered(CONCURRENCY).try_collect().await
 }
 
 async fn describe(
     location: &Location,
+    identities: &Identities,
     name: Name,
     bytes: u64,
     is_incomplete: bool,
@@ -76,8 +82,10 @@ async fn describe(
     }
     let cluster = match name.origin.as_str() {
         MANUAL => {
-            let start = read_start(location, &file, archive::MANIFEST_BYTES_MAX as usize).await;
-            let manifest = start.ok().and_then(|start| archive::peek(&start));
+            let start = read_start(location, &file, START_BYTES).await;
+            let manifest = start
+                .ok()
+                .and_then(|start| archive::peek(identities.open(&start[..]).ok()?.0));
             manifest.map(|manifest| manifest.cluster_id)
         }
         cluster => Some(cluster.to_owned()),
@@ -133,13 +141,17 @@ pub enum Clusters {
 pub async fn find(
     text: &str,
     s3: &S3Options,
+    identities: &Identities,
     clusters: Clusters,
 ) -> anyhow::Result<(Location, String)> {
     let (location, name) = Location::with_name(text, s3)?;
     if let Some(name) = name {
         return Ok((location, name));
     }
-    let (all, now) = (list(&location, |_| true).await?, Timestamp::now());
+    let (all, now) = (
+        list(&location, identities, |_| true).await?,
+        Timestamp::now(),
+    );
     let path = |one: &Listed| location.describe(&one.name.to_string());
     let newest = selection::newest_by_cluster(&all, now);
     if newest.len() > 1 && clusters == Clusters::Refuse {

@@ -7,7 +7,7 @@
 //! | `source`, `volume_source` | An archive of the running cluster |
 //! | [`transfer`], [`catalog`], [`selection`], [`names`] | Storing, verifying, listing and choosing archives |
 //! | [`location`], `s3`, `s3_options` | Directories and S3 |
-//! | [`archive`], [`volume_entries`] | The format |
+//! | [`archive`], [`volume_entries`], `encryption` | The format |
 //! | [`volume_transfer`] | Volumes' files between nodes, also for `euston volume` |
 
 // The interface is for this workspace, and is not covered by the compatibility promise.
@@ -15,6 +15,7 @@
 
 pub mod archive;
 pub mod catalog;
+mod encryption;
 mod files;
 pub mod location;
 pub mod names;
@@ -31,6 +32,7 @@ pub mod volume_entries;
 mod volume_source;
 pub mod volume_transfer;
 
+pub use encryption::{Identities, Recipient};
 pub use recovery::Recovery;
 pub use restore::Restore;
 pub use s3_options::S3Options;

@@ -62,10 +62,12 @@ impl Location {
     }
 
     /// A location, and the archive in it if `text` names one: a path that is no directory and has no trailing
-    /// slash, or an S3 key that ends in `.tar`.
+    /// slash, or an S3 key that ends in `.tar` or `.tar.age`.
     pub fn with_name(text: &str, s3: &S3Options) -> anyhow::Result<(Self, Option<String>)> {
         let is_archive = match text.strip_prefix(S3_SCHEME) {
-            Some(rest) => rest.contains('/') && rest.ends_with(".tar"),
+            Some(rest) => {
+                rest.contains('/') && (rest.ends_with(".tar") || rest.ends_with(".tar.age"))
+            }
             None => !(text.is_empty() || text.ends_with('/') || Path::new(text).is_dir()),
         };
         let (parent, name) = match text.rfind('/') {

@@ -15,6 +15,7 @@ use crate::archive;
 use crate::archive::Contents;
 use crate::catalog;
 use crate::catalog::Clusters;
+use crate::encryption::Identities;
 use crate::location::Location;
 use crate::recovery::Marker;
 use crate::s3_options::S3Options;
@@ -39,6 +40,8 @@ pub struct Restore<'a> {
     /// An archive, or a location whose newest archive is taken.
     pub source: &'a str,
     pub s3: &'a S3Options,
+    /// The file with the key of an encrypted archive. It is not read once the restore is done.
+    pub identity: Option<&'a Path>,
     /// The new server's name.
     pub name: &'a str,
     pub data_dir: &'a Path,
@@ -102,10 +105,14 @@ impl Restore<'_> {
 
     /// Restores. After a failure the data directory is as it was.
     pub async fn run(&self) -> anyhow::Result<Restored> {
-        let (location, name) = catalog::find(self.source, self.s3, Clusters::Refuse).await?;
+        let identities = &Identities::read(self.identity)?;
+        let (location, name) =
+            catalog::find(self.source, self.s3, identities, Clusters::Refuse).await?;
         let existed = self.data_dir.exists();
         let place = DataDir::open(Some(self.data_dir), "")?.lock().await?;
-        let restored = self.unpack(&location, &name, place.path()).await;
+        let restored = self
+            .unpack(&location, &name, identities, place.path())
+            .await;
         if let Err(error) = remove(&place.path().join(STAGING)) {
             tracing::warn!(%error, "cannot remove {STAGING} from the data directory");
         }
@@ -128,6 +135,7 @@ impl Restore<'_> {
         &self,
         location: &Location,
         name: &str,
+        identities: &Identities,
         dir: &Path,
     ) -> anyhow::Result<(Contents, NewGroup)> {
         let was_interrupted = dir.join(Marker::FILE).exists() && !dir.join("store").exists();
@@ -141,8 +149,8 @@ impl Restore<'_> {
         let staging = dir.join(STAGING);
         remove(&staging)?;
         fs::DirBuilder::new().mode(0o700).create(&staging)?;
-        let chunks = location.open(name).await?;
-        let contents = transfer::verify(chunks, Depth::Extract(staging.clone()), None).await?;
+        let contents =
+            transfer::verify(location, name, identities, Depth::Extract(staging.clone())).await?;
         let config = Config::new(self.name, staging.join("store"));
         let mut marker = Marker::new(self.source, self.name, self.node_grace);
         marker.record_volumes(&contents.volumes);

@@ -12,6 +12,7 @@ use prometheus::{IntCounter, IntGauge, Registry, TextEncoder};
 use tokio::sync::watch;
 
 use crate::catalog;
+use crate::encryption::{Encryptor, Identities, Recipient};
 use crate::location::Location;
 use crate::names::{MANUAL, Name};
 use crate::s3_options::S3Options;
@@ -33,21 +34,30 @@ pub struct ScheduleOptions {
     interval: Duration,
     keep: usize,
     s3: S3Options,
+    recipients: Vec<Recipient>,
 }
 
 impl ScheduleOptions {
     /// `location` is a directory or `s3://BUCKET/PREFIX`, where the newest `keep` archives stay.
-    pub fn new(location: String, interval: Duration, keep: usize, s3: S3Options) -> Self {
+    pub fn new(
+        location: String,
+        interval: Duration,
+        keep: usize,
+        s3: S3Options,
+        recipients: Vec<Recipient>,
+    ) -> Self {
         Self {
             location,
             interval,
             keep,
             s3,
+            recipients,
         }
     }
 
     /// Rejects a location that cannot work. An unreachable S3 service does not prevent a start.
     pub fn check(&self) -> anyhow::Result<()> {
+        Encryptor::new(&self.recipients)?;
         let text = &self.location;
         if let Location::Directory(dir) =
             Location::new(text, &self.s3).context("cannot use --backup-to")?
@@ -206,19 +216,26 @@ impl Schedule {
         }
         let cluster = self.source.cluster_id();
         let is_foreign = |name: &Name| name.origin != MANUAL && name.origin != cluster;
-        if is_first && let Some(other) = catalog::list(&location, is_foreign).await?.last() {
+        if is_first
+            && let Some(other) = catalog::list(&location, &Identities::default(), is_foreign)
+                .await?
+                .last()
+        {
             tracing::warn!(
                 "{} is a backup of another cluster ID, and is kept. If this server has lost its data, restore that archive",
                 location.describe(&other.name.to_string())
             );
         }
+        let recipients = &self.options.recipients;
         let name = Name {
             time: Timestamp::now(),
             origin: cluster,
+            is_encrypted: !recipients.is_empty(),
         };
         let (name, chunks) = (name.to_string(), self.source.archive(true).await?);
         // Loading the snapshot would double the server's memory.
-        let contents = transfer::store(chunks, Depth::Checksums, &location, &name).await?;
+        let contents =
+            transfer::store(chunks, Depth::Checksums, &location, &name, recipients).await?;
         tracing::info!(
             bytes = contents.bytes,
             "saved the backup {}",
@@ -246,7 +263,10 @@ impl Schedule {
     /// This cluster's scheduled archives, oldest first. Records the newest.
     async fn list(&self, location: &Location) -> anyhow::Result<Vec<Listed>> {
         let cluster = self.source.cluster_id();
-        let all = catalog::list(location, |name| name.origin == cluster).await?;
+        let all = catalog::list(location, &Identities::default(), |name| {
+            name.origin == cluster
+        })
+        .await?;
         let own = selection::scheduled(all, &cluster, Timestamp::now());
         let newest = own.last();
         let status = ScheduleStatus {

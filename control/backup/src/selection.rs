@@ -85,6 +85,7 @@ mod tests {
             name: Name {
                 time: Timestamp::from_second(day * DAY).unwrap(),
                 origin: (*cluster).to_owned(),
+                is_encrypted: false,
             },
             bytes: 0,
             cluster: Some((*cluster).to_owned()),
