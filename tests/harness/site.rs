@@ -176,8 +176,8 @@ impl Site {
         url
     }
 
-    /// Deploys `wasm-examples/spin-bank` with its database, on the node port 30080.
-    pub fn deploy_bank(&self) {
+    /// A copy of `wasm-examples/spin-bank`, built.
+    pub fn bank_project(&self) -> PathBuf {
         let (example, project) = (
             Path::new(env!("CARGO_MANIFEST_DIR")).join("../wasm-examples/spin-bank"),
             self.data("bank"),
@@ -186,7 +186,14 @@ impl Site {
         let manifest = fs::read_to_string(example.join("spin.toml")).unwrap();
         fs::write(project.join("spin.toml"), manifest.replace("../dist/", "")).unwrap();
         fs::copy(guest("spin-bank.wasm"), project.join("spin-bank.wasm")).unwrap();
-        let schema = format!("@{}", example.join("schema.sql").display());
+        fs::copy(example.join("schema.sql"), project.join("schema.sql")).unwrap();
+        project
+    }
+
+    /// Deploys it with its database, on the node port 30080.
+    pub fn deploy_bank(&self) {
+        let project = self.bank_project();
+        let schema = format!("@{}", project.join("schema.sql").display());
         let deploy = ["deploy", project.to_str().unwrap(), "--sqlite", &schema];
         let flags = ["--name", "bank", "--replicas", "2", "--node-port", "30080"];
         self.ask("s1", &[&deploy[..], &flags].concat());

@@ -13,6 +13,7 @@ mod events;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod life;
+mod migrations;
 mod reload;
 mod servers;
 mod shop;

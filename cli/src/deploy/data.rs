@@ -1,4 +1,4 @@
-//! Decides where a guest's SQLite databases and blobs are kept, and which databases `--sqlite` addresses. No I/O.
+//! Decides where a guest's SQLite databases and blobs are kept, and which databases its SQL addresses. No I/O.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,8 +7,10 @@ use anyhow::{Context, bail, ensure};
 use euston_data::names::{
     APPLICATION_ANNOTATION, BLOBSTORE_LABEL, Bindings, LOCAL_ANNOTATION, SHARED_ANNOTATION,
 };
+use euston_project::migrations::{Hazard, hazards};
 
 use super::args::DeployArgs;
+use crate::db::migrations::Folder;
 
 /// A SQLite database or the blob store of a guest.
 pub(super) struct Store {
@@ -26,13 +28,41 @@ impl Store {
     }
 }
 
-/// One `--sqlite`, with its file read.
+/// SQL for the database of a label, with its files read.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Script {
     pub(super) label: String,
-    /// The file, or the start of the statement.
-    pub(super) origin: String,
-    pub(super) sql: String,
+    pub(super) work: Work,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Work {
+    /// A directory of migrations.
+    Once(Folder),
+    /// One `--sqlite`. Its origin is the file, or the start of the statement.
+    Always { origin: String, sql: String },
+}
+
+impl Script {
+    /// The flag or key that it comes from.
+    pub(super) fn setting(&self) -> &'static str {
+        match self.work {
+            Work::Once(_) => "stores.migrations",
+            Work::Always { .. } => "--sqlite",
+        }
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let (origin, sql) = match &self.work {
+            Work::Once(folder) => return folder.warnings.clone(),
+            Work::Always { origin, sql } => (origin, sql),
+        };
+        let worst = hazards(sql).min_by_key(|hazard| !hazard.changes_rows);
+        Vec::from_iter(worst.map(|Hazard { line, verb, changes_rows }| {
+            let effect = if changes_rows { "can change rows again" } else { "fails the second time" };
+            format!("{origin} runs at every deployment, and its {verb} in line {line} {effect}. To run it once, move it to the directory of stores.migrations in euston.toml")
+        }))
+    }
 }
 
 /// Scripts in order, by the name of their database.
@@ -87,14 +117,16 @@ impl Data {
         }
         let bindings = Bindings::of(&data.annotations).context("--database")?;
         for script in scripts {
-            check("--sqlite", &script.label)?;
+            let setting = script.setting();
+            check(setting, &script.label)?;
             ensure!(
                 script.label != BLOBSTORE_LABEL,
-                "--sqlite: {BLOBSTORE_LABEL} is not a SQLite database"
+                "{setting}: {BLOBSTORE_LABEL} is not a SQLite database"
             );
             let bindings = bindings
                 .as_ref()
-                .context("--sqlite needs a replicated database")?;
+                .with_context(|| format!("{setting} needs a replicated database"))?;
+            data.warnings.extend(script.warnings());
             let name = bindings.sqlite(&script.label);
             data.migrations.entry(name).or_default().push(script);
         }
@@ -118,7 +150,9 @@ impl Data {
     /// # Errors
     /// If a flag depends on replication.
     pub(super) fn fall_back(&self, why: &str) -> anyhow::Result<String> {
-        ensure!(self.migrations.is_empty(), "cannot use --sqlite: {why}");
+        if let Some(script) = self.migrations.values().flatten().next() {
+            bail!("cannot use {}: {why}", script.setting());
+        }
         let is_shared = self.annotations.contains_key(SHARED_ANNOTATION);
         ensure!(!is_shared, "cannot use --database: {why}");
         Ok(format!(
@@ -150,8 +184,10 @@ mod tests {
             };
             Script {
                 label: label.to_owned(),
-                origin: String::new(),
-                sql,
+                work: Work::Always {
+                    origin: String::new(),
+                    sql,
+                },
             }
         });
         Data::new(&args, "shop", &stores, scripts.collect())
@@ -165,6 +201,7 @@ mod tests {
             ("--volume c:/.spin --volume d:/log", true, 0),
             ("--volume c:/.spin --volume d:/logs", false, 0),
             ("--local-data", false, 1),
+            ("--sqlite VACUUM --sqlite UPDATE", true, 1),
         ] {
             let data = plan(flags).unwrap();
             assert_eq!(
@@ -182,7 +219,10 @@ mod tests {
         )
         .unwrap();
         let found = data.migrations.iter().map(|(name, scripts)| {
-            let scripts = Vec::from_iter(scripts.iter().map(|script| script.sql.as_str()));
+            let scripts = Vec::from_iter(scripts.iter().map(|script| match &script.work {
+                Work::Always { sql, .. } => sql.as_str(),
+                Work::Once(_) => "",
+            }));
             format!("{name}: {}", scripts.join(" "))
         });
         assert_eq!(

@@ -17,7 +17,7 @@ macro_rules! embed {
     ($dir:literal: $($path:literal),+) => {
         &[
             $(($path, include_str!(concat!("../../templates/", $dir, "/", $path))),)+
-            ("schema.sql", include_str!("../../templates/schema.sql")),
+            ("migrations/0001_counters.sql", include_str!("../../templates/migrations/0001_counters.sql")),
         ]
     };
 }

@@ -1,0 +1,17 @@
+//! SQL migrations, for `euston deploy` and `euston db migrations`. See docs/guides/migrations.md.
+//!
+//! | Module | Responsibility |
+//! | --- | --- |
+//! | `command` | `euston db migrations` |
+//! | `ledger` | Applies migrations, and records them in the database |
+//! | `plan` | Compares the files with those records. Pure |
+//! | `folder` | Reads the files |
+
+mod command;
+mod folder;
+mod ledger;
+mod plan;
+
+pub(super) use command::{MigrationsCommand, run};
+pub(crate) use folder::Folder;
+pub(crate) use ledger::Ledger;
