@@ -192,7 +192,9 @@ fn the_runtime_imports_only_lower_layers() {
             &[
                 "capabilities",
                 "annotations",
+                "deliveries",
                 "fencing",
+                "first_calls",
                 "response",
                 "disk",
                 "error",
@@ -231,7 +233,7 @@ fn the_pod_network_imports_only_lower_layers() {
             &["activator", "identify", "traffic"],
             &["outside", "server", "stream_client"],
             &["table", "extensions"],
-            &["standby", "remote"],
+            &["standby", "remote", "event"],
             &["handler", "socket_table", "topology"],
             &["host", "listeners", "migration"],
             &["netpolicy", "policy"],

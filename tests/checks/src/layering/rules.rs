@@ -78,11 +78,17 @@ pub const ALLOWED: &[Rule] = &[
         "Spin's formats are shared by nodes, controllers and the CLI",
     ),
     (
+        "euston-sql",
+        &[],
+        "nodes and the CLI split SQL in the same way",
+    ),
+    (
         "euston-project",
         &[
             "euston-api",
             "euston-knative",
             "euston-spin",
+            "euston-sql",
             "fuzz-support",
         ],
         "euston.toml is parsed without a cluster",
@@ -263,7 +269,12 @@ pub const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-databases",
-        &["euston-platform", "euston-trust", "fuzz-support"],
+        &[
+            "euston-platform",
+            "euston-sql",
+            "euston-trust",
+            "fuzz-support",
+        ],
         "database clients get their network and limits through traits",
     ),
     (
