@@ -76,6 +76,11 @@ pub(crate) fn cpu_ticks(pid: u32) -> anyhow::Result<u64> {
     stat_sum(pid, CPU_FIELDS)
 }
 
+/// The same for the children that this process has waited for.
+pub(crate) fn ended_children_ticks() -> anyhow::Result<u64> {
+    stat_sum(std::process::id(), CHILDREN_CPU_FIELDS)
+}
+
 /// The minor and major page faults of a process.
 pub(crate) fn page_faults(pid: u32) -> anyhow::Result<u64> {
     stat_sum(pid, FAULT_FIELDS)
@@ -83,6 +88,7 @@ pub(crate) fn page_faults(pid: u32) -> anyhow::Result<u64> {
 
 /// User and system time, by their numbers in proc_pid_stat(5).
 const CPU_FIELDS: [usize; 2] = [14, 15];
+const CHILDREN_CPU_FIELDS: [usize; 2] = [16, 17];
 const FAULT_FIELDS: [usize; 2] = [10, 12];
 
 fn stat_sum(pid: u32, numbers: [usize; 2]) -> anyhow::Result<u64> {

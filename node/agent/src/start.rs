@@ -178,14 +178,16 @@ impl Agent {
         let listener = net.listeners().tcp(address).await;
         let listener = listener.map_err(|source| AgentError::Listen { address, source })?;
         let address = listener.local_addr().unwrap_or(address);
+        let copies = layout::database_cache(&config.data_dir);
         let databases = euston_data_node::Config::new(
             Arc::new(data_log_client(&config)),
             transport.clone(),
             address.to_string(),
-            layout::database_cache(&config.data_dir),
+            copies.clone(),
         );
         let (databases, _abort_databases) =
             euston_data_node::Manager::new(databases).map_err(data_dir)?;
+        databases.keep_copies_in(copies.with_file_name(layout::CLOSED_COPIES));
         net.traffic().set_enabled(config.workload_metrics);
         // External traffic goes to guests, so it is served on their threads.
         let beside_guests = runtime.threads().clone();
@@ -285,7 +287,6 @@ impl Agent {
         } else {
             resumed.cancel();
         }
-        let copies = layout::database_cache(&config.data_dir);
         tasks.spawn(handover::remove_old_copies(copies, predecessor));
         spawn_storage(&node, &workers, &informers, &mut tasks);
         let manager = spawn_pods(&node, &workers, &informers, &mut tasks);

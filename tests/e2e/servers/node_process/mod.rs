@@ -4,6 +4,7 @@ mod confinement;
 mod crash;
 mod hardened;
 mod reload;
+mod statements;
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
