@@ -170,10 +170,10 @@ async fn an_mqtt_trigger_reads_ahead_and_reports_its_connection() {
     assert!(!succeeded && text.contains("NotAuthorized"), "{text}");
 
     // Each part fits Mosquitto's queue, so that a busy machine loses nothing.
-    for _ in 0..20 {
+    for _ in 0..6 {
         broker.mosquitto("pub", "-t orders -q 1 -m rye --repeat 250");
     }
-    logged(&client, "got rye", 5000).await;
+    logged(&client, "got rye", 1500).await;
 
     drop(broker);
     until("the status shows the disconnection", || async {

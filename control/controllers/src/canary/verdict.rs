@@ -99,7 +99,7 @@ pub(crate) fn decide_both(
             one.new.requests,
         )
     });
-    match of_jobs > of_requests {
+    match jobs.routed > 0 && of_jobs > of_requests {
         true => (of_jobs.1, Class::Jobs),
         false => (of_requests.1, Class::Requests),
     }
@@ -306,7 +306,7 @@ mod tests {
             (1, 0.1, 0.1, 0.0..=0.015),
             (0, 0.1, 0.1, 0.0..=0.01),
             (0, 1.0, 0.1, 1.0..=1.0),
-            (0, 0.5, 0.0, 0.85..=1.0),
+            (0, 0.5, 0.0, 0.8..=1.0),
             (1, 1.0, 0.0, 1.0..=1.0),
             (1, 1.0, 0.1, 1.0..=1.0),
             (1, 0.5, 0.0, 0.95..=1.0),

@@ -245,19 +245,21 @@ impl<'a> Planner<'a> {
     /// Keeps the old pods at the desired count, beside one canary while the check runs.
     fn hold(mut self, state: &State) -> Plan {
         let deployment = self.deployment;
-        let sizes = check::old_sizes(rolling::desired(deployment), &self.old, &state.stable);
+        let desired = rolling::desired(deployment);
+        // A release that fails after its rollout keeps its pods until the previous one serves again.
+        let is_replaced = desired == 0 || check::stable(&self.old).is_some();
+        let kept = self.new.as_ref().filter(|_| !is_replaced).map_or(0, size);
+        let room = desired.saturating_add(rolling::max_surge(deployment)) - kept;
+        let sizes = check::old_sizes(room.max(1).min(desired), &self.old, &state.stable);
         for (rs, target) in self.old.iter_mut().zip(sizes) {
             if target > 0 || size(rs) > 0 {
                 resize(rs, target, deployment);
             }
         }
-        // A release that fails after its rollout keeps its pods until the previous one serves again.
-        let is_replaced = rolling::desired(deployment) == 0 || check::stable(&self.old).is_some();
         if let Some(new) = &mut self.new {
             let target = match state.reason {
                 Reason::Checking => 1,
-                _ if is_replaced => 0,
-                _ => size(new),
+                _ => kept,
             };
             resize(new, target, deployment);
             if self.plan.create.is_some() {

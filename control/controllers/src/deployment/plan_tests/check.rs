@@ -161,7 +161,8 @@ fn a_release_deployed_at_zero_is_judged_by_its_first_traffic() {
         (world.failing, world.second) = (failing, world.second + seconds);
         world.reconcile();
         assert_eq!(world.set("v3").spec.replicas, Some(replicas));
-        world.settle();
+        assert!(world.set("v1").spec.replicas <= Some(1));
+        while world.pods_move() | world.reconcile() {}
         assert_eq!(
             (image(&world), world.set(expect).spec.replicas),
             (expect, Some(replicas))
