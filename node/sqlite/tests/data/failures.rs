@@ -1,11 +1,11 @@
 //! Nodes that die, or lose the servers.
 
-use crate::cluster::{Cluster, ENDLESS, until};
-use euston_data::log::READ_LEASE;
+use crate::cluster::{Cluster, ENDLESS, name, until};
+use euston_data::log::{Acquire, Call, Commit, Confirm, READ_LEASE};
 use futures::poll;
 use std::pin::pin;
 use std::sync::atomic::Ordering::SeqCst;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replaced_owner_neither_commits_nor_reads_its_old_copy() {
@@ -150,4 +150,50 @@ async fn an_owner_that_another_node_cannot_reach_keeps_its_database_while_it_ren
         return assert_eq!(remote.number("SELECT sum(a) FROM t").await, 1);
     }
     panic!("the owner lost every database");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_call_gives_a_lease_that_outlasts_a_takeover() {
+    let cluster = Cluster::start().await;
+    let [a, b] = ["a", "b"].map(|node| cluster.service.for_node(node));
+    let acquire = |take_from_epoch| {
+        Call::Acquire(Acquire {
+            take_from_epoch,
+            ..Acquire::default()
+        })
+    };
+    let check = async |kind: &str| {
+        let name = name(kind);
+        let first = a.call(&name, acquire(0)).await.unwrap().ownership.unwrap();
+        let commit = |base_version| {
+            Call::Commit(Commit {
+                token: first.token.clone(),
+                base_version,
+                ..Commit::default()
+            })
+        };
+        a.call(&name, commit(0)).await.unwrap();
+        let renew = async {
+            tokio::time::sleep(READ_LEASE / 2).await;
+            let call = match kind {
+                "commit" => commit(1),
+                "repetition" => commit(0),
+                _ => Call::Confirm(Confirm {
+                    token: first.token.clone(),
+                }),
+            };
+            let lease_ends = Instant::now() + READ_LEASE;
+            a.call(&name, call).await.ok().map(|_| lease_ends)
+        };
+        let take = async {
+            loop {
+                if let Some(next) = b.call(&name, acquire(first.epoch)).await.unwrap().ownership {
+                    break (next.must_wait, Instant::now());
+                }
+            }
+        };
+        let (lease_ends, (must_wait, taken)) = tokio::join!(renew, take);
+        assert!(!must_wait && lease_ends < Some(taken), "{kind}");
+    };
+    futures::future::join_all(["commit", "repetition", "confirm"].map(check)).await;
 }

@@ -2,12 +2,13 @@
 
 use crate::cluster::{Cluster, Db, name};
 use euston_databases::{Error, Limits, Reservation};
-use std::cell::Cell;
+use futures::future::maybe_done;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 use tokio::sync::Semaphore;
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 const ONE_ROW: &str = "CREATE TABLE t (a); INSERT INTO t VALUES (1)";
 const REWRITE: &str = "UPDATE t SET a = randomblob(1000000)";
@@ -34,28 +35,25 @@ fn numbers(count: u32) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn overlapping_readers_succeed_and_the_wal_stays_small() {
+async fn overlapping_readers_wait_for_a_checkpoint_long_before_the_limit() {
     let cluster = Cluster::start().await;
     let (a, b) = (cluster.node("a"), cluster.node("b"));
-    cluster.quota.0.store(4 << 20, SeqCst);
-    let (db, is_writing) = (a.open("db"), Cell::new(true));
+    let (db, mut readers) = (a.open("db"), [b.open("db"), b.open("db")]);
     db.run(ONE_ROW).await;
-    let read = async |millis| {
-        let reader = b.open("db");
-        while is_writing.get() {
-            reader.run(BEGIN_READING).await;
-            sleep(Duration::from_millis(millis)).await;
-            reader.run("COMMIT").await;
-        }
-    };
-    let write = async {
-        for _ in 0..60 {
-            db.run(REWRITE).await;
-            assert!(a.wal_bytes() < 42 << 20);
-        }
-        is_writing.set(false);
-    };
-    tokio::join!(write, futures::future::join_all([170, 200, 230].map(read)));
+    readers[0].run(BEGIN_READING).await;
+    let mut written = 0;
+    // Until the WAL has started again.
+    while written < a.wal_bytes() + (8 << 20) {
+        db.run(REWRITE).await;
+        written += 1_000_000;
+        assert!(written < 200 << 20);
+        readers.reverse();
+        // A reader ends after the next has begun, unless that must wait.
+        let mut next = pin!(maybe_done(readers[0].run(BEGIN_READING)));
+        let _ = timeout(Duration::from_millis(200), &mut next).await;
+        tokio::join!(readers[1].run("COMMIT"), next);
+    }
+    drop(readers);
     a.manager.stop().await;
     b.open("db").assert_intact().await;
 }
@@ -121,4 +119,14 @@ async fn temporary_files_have_a_limit_and_return_their_space() {
     };
     assert_eq!(a.open("db").try_run(&sort(300)).await, Err(Error::Full));
     assert_eq!(a.open("db").number(&sort(10)).await, 1000);
+}
+
+/// A copy of its rest for each statement would also take quadratic time.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_is_not_copied() {
+    let cluster = Cluster::start().await;
+    let (a, memory) = (cluster.node("a"), Memory(Arc::new(Semaphore::new(3 << 20))));
+    let db = Db(a.manager.connect(name("db"), Arc::new(memory)));
+    let script = format!("SELECT '{}';", "x".repeat(2000)).repeat(1000);
+    assert_eq!(db.try_run(&script).await.err(), None);
 }
