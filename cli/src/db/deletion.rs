@@ -160,14 +160,20 @@ impl Session {
             .await
             .unwrap_or_default();
         ensure!(self.delete_object(name, |_| true).await?, not_found(name));
-        output::warnings(
-            before
+        let Ok(all) = self.kept(name.name()).await else {
+            return Ok(None);
+        };
+        let kept = all
+            .into_iter()
+            .find(|one| before.deleted.iter().all(|earlier| earlier.id != one.id));
+        if kept.is_none() {
+            let why = before
                 .disabled
-                .map(|why| format!("this cannot be undone: {why}"))
-                .as_slice(),
-        );
-        let mut kept = self.kept(name.name()).await.into_iter().flatten();
-        Ok(kept.find(|one| before.deleted.iter().all(|earlier| earlier.id != one.id)))
+                .as_deref()
+                .unwrap_or("it was empty, its history was off, or a server lacks the space");
+            output::warnings(&[format!("nothing of it is kept: {why}")]);
+        }
+        Ok(kept)
     }
 
     pub(super) async fn recover(

@@ -2,17 +2,21 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use euston_data::Error;
 use euston_data::log::CALL_TIMEOUT;
-use raft_store::{KeyRange, RangeRequest, Store};
-use tokio::time::{Instant, timeout, timeout_at};
+use euston_data::{Error, Name};
+use raft_store::{KeyRange, RangeRequest, Store, Txn};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::decide::Transaction;
+use crate::records;
 
 /// How long a call waits for an election.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
 /// Leaves time to respond within [`CALL_TIMEOUT`].
 const DECISION_TIMEOUT: Duration = CALL_TIMEOUT.saturating_sub(Duration::from_secs(1));
+/// How long a write waits for a change that has lost to an earlier one. That needs two and a half round trips.
+const YIELD_MAX: Duration = Duration::from_millis(500);
+const YIELD_POLL: Duration = Duration::from_millis(2);
 
 const UNREADABLE: &str = "cannot read a file of the data log";
 pub(crate) const NO_QUORUM: &str =
@@ -49,6 +53,25 @@ pub(crate) async fn update<T>(
         }
         barrier_until(store, deadline).await?;
         is_current = true;
+    }
+}
+
+/// Delays a write while a [`Transaction::put_before_writes`] is being repeated.
+pub(crate) async fn yield_to_waiting(store: &Store, name: &Name) {
+    let (key, deadline) = (
+        KeyRange::Key(records::waiting(name)),
+        Instant::now() + YIELD_MAX,
+    );
+    let request = RangeRequest::new(key.clone());
+    while store
+        .read_local(&request)
+        .is_ok_and(|found| found.count > 0)
+    {
+        if Instant::now() >= deadline {
+            // It was given up. If this fails, the next write tries again.
+            return drop(timeout(YIELD_MAX / 2, store.txn(Txn::delete(key))).await);
+        }
+        sleep(YIELD_POLL).await;
     }
 }
 
@@ -157,4 +180,38 @@ pub(crate) fn file_error(error: std::io::Error) -> Error {
 /// Whether the error is one of this server's disk, so that another server can succeed.
 pub(crate) fn is_file_error(error: &Error) -> bool {
     matches!(error, Error::Unavailable(why) if why.starts_with(UNREADABLE))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use crate::records::Database;
+
+    #[tokio::test]
+    async fn writes_wait_for_a_change_that_has_lost_until_it_is_made_or_given_up() {
+        let (dir, name) = (tempfile::tempdir().unwrap(), Name::new("a", "b").unwrap());
+        let store = Store::open(raft_store::Config::new("a", dir.path()))
+            .await
+            .unwrap();
+        let change = |tx: &mut Transaction| {
+            tx.get::<Database>(records::database(&name))?;
+            tx.put_before_writes(&name, &Database::default());
+            Ok(())
+        };
+        let (_, (outdated, _)) = evaluate(&store, &change).1.unwrap();
+        update(&store, change).await.unwrap();
+        for is_repeated in [true, false] {
+            assert!(!store.txn(outdated.clone()).await.unwrap().succeeded);
+            assert!(yield_to_waiting(&store, &name).now_or_never().is_none());
+            match is_repeated {
+                true => update(&store, change).await.unwrap(),
+                false => yield_to_waiting(&store, &name).await,
+            }
+            // Behind a deletion that is still in progress.
+            store.txn(Txn::put("other", "")).await.unwrap();
+            assert!(yield_to_waiting(&store, &name).now_or_never().is_some());
+        }
+    }
 }

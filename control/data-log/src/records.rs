@@ -9,6 +9,7 @@
 //! h/NAMESPACE/NAME/ID                      History, also of a deleted database
 //! x/c/ID/.., x/o/ID/..                     Container and Object of a deleted blob store
 //! history                                  empty: all servers keep history
+//! w/NAMESPACE/NAME                         empty: a change has lost to a write, and further writes wait for it
 //! full/MEMBER                              empty: this member's disk is nearly full
 //! free/MEMBER                              Space: what this member's disk can still take
 //! e/writer                                 Writer
@@ -198,6 +199,10 @@ fn join(parts: &[&[u8]]) -> Bytes {
 
 pub(crate) fn database(name: &Name) -> Bytes {
     format!("{DATABASES}{name}").into()
+}
+
+pub(crate) fn waiting(name: &Name) -> Bytes {
+    format!("w/{name}").into()
 }
 
 pub(crate) fn name_of_database(key: &[u8]) -> Option<Name> {

@@ -10,7 +10,7 @@ use raft_store::{FILE_BYTES_MAX, KeyRange, Quota, RangeRequest, Store, Txn};
 use crate::records;
 
 /// What stays free: for the logs of both groups, and for what is written between two checks.
-const RESERVED_BYTES: u64 = 512 << 20;
+pub(crate) const RESERVED_BYTES: u64 = 512 << 20;
 const RESERVED_INODES: u64 = 10_000;
 /// The records of databases and objects are in memory. Beyond this size, nothing grows.
 pub(crate) const RECORD_BYTES_MAX: u64 = 1 << 30;

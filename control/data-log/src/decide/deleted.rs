@@ -182,6 +182,6 @@ pub(crate) fn undelete(
         tx.delete(KeyRange::Key(key(name, id)));
     }
     history::store(tx, target, id, &history);
-    tx.put(records::database(target), &database);
+    tx.put_before_writes(target, &database);
     Ok(database.is_leased)
 }

@@ -336,7 +336,7 @@ pub(crate) fn switch(
     } else {
         end(tx, name, &mut database)?;
     }
-    tx.put(records::database(name), &database);
+    tx.put_before_writes(name, &database);
     Ok(mark)
 }
 
@@ -363,7 +363,7 @@ pub(crate) fn trim(tx: &mut Transaction, name: &Name, id: u64, last: &Bytes) -> 
             && let Some(head) = database.history.as_mut().filter(|head| head.id == id)
         {
             head.open = None;
-            tx.put(records::database(name), &database);
+            tx.put_before_writes(name, &database);
         }
     }
     store(tx, name, id, &history);
@@ -380,7 +380,7 @@ pub(crate) fn truncate(tx: &mut Transaction, name: &Name) -> Result<(), Error> {
     if needed < head.file_bytes {
         (head.file_bytes, head.needed_below) = (needed, head.needed_below.min(needed));
         tx.change_file(FileOp::Resize(records::file_id(&database.file)?, needed));
-        tx.put(records::database(name), &database);
+        tx.put_before_writes(name, &database);
     }
     Ok(())
 }

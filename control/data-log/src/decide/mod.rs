@@ -78,6 +78,16 @@ impl<'a> Transaction<'a> {
         self.txn.success.push(Op::put(key, value.encode_to_vec()));
     }
 
+    /// Stores a database's record. Continuous writes would win against every attempt from a more distant server, so a conflict
+    /// asks them to pause; see [`crate::log::yield_to_waiting`].
+    pub(crate) fn put_before_writes(&mut self, name: &Name, database: &Database) {
+        self.put(records::database(name), database);
+        self.delete(KeyRange::Key(records::waiting(name)));
+        self.txn
+            .failure
+            .push(Op::put(records::waiting(name), Bytes::new()));
+    }
+
     pub(crate) fn delete(&mut self, range: KeyRange) {
         let prev_kv = false;
         self.txn.success.push(Op::Delete { range, prev_kv });

@@ -32,7 +32,7 @@ pub(crate) fn begin_deletion(
     }
     tx.quota = Quota::Exempt;
     (database.is_deleting, database.owner) = (true, None);
-    tx.put(records::database(name), &database);
+    tx.put_before_writes(name, &database);
     Ok(database.is_leased)
 }
 

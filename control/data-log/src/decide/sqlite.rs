@@ -233,7 +233,7 @@ pub(crate) fn replace(
     database.version += 1;
     database.epoch += 1;
     database.owner = None;
-    tx.put(records::database(name), &database);
+    tx.put_before_writes(name, &database);
     Ok((database.is_leased, undo))
 }
 
@@ -260,7 +260,7 @@ pub(crate) fn grant(tx: &mut Transaction, name: &Name, node: &str) -> Result<(),
         .history
         .iter_mut()
         .for_each(|head| head.needs_point = true);
-    tx.put(records::database(name), &database);
+    tx.put_before_writes(name, &database);
     Ok(())
 }
 

@@ -10,10 +10,12 @@ use raft_store::{Revision, Store};
 
 use super::survey::{self, Item, Removal};
 use crate::log;
-use crate::space::{RECORD_BYTES_MAX, Space};
+use crate::space::{RECORD_BYTES_MAX, RESERVED_BYTES, Space};
 
 /// Items for which one more check uses the last survey, so that many databases cost little.
 const ITEMS_PER_CHECK: usize = 500;
+/// Room for a second copy is made only after this many checks, so that a large upload or transfer costs no history.
+const CHECKS_WITHOUT_ROOM: usize = 60;
 const REPORTED_FOR: Duration = Duration::from_secs(60 * 60);
 
 /// When this server last removed history for space.
@@ -39,18 +41,28 @@ pub(crate) struct Kept {
     space: Space,
     revision: Revision,
     checks_left: usize,
+    /// Of the databases that are not deleted.
+    live_bytes: u64,
+    checks_without_room: usize,
 }
 
-/// The measure of the resource that is short, if `kept` has too much of one.
-fn shortage(kept: Space, free: Space, disk_bytes: u64) -> Option<fn(&Item) -> u64> {
+/// The measure of the resource that is short, if `kept` has too much of one. With `live_bytes`, a second copy of those and of
+/// `kept` must fit, which a member receives after it has fallen behind.
+fn shortage(
+    kept: Space,
+    free: Space,
+    disk_bytes: u64,
+    live_bytes: Option<u64>,
+) -> Option<fn(&Item) -> u64> {
     let available = kept.bytes.saturating_add(free.bytes);
     // By default, a node evicts pods and refuses writes to volumes when a tenth of its disk is free.
-    let without_pressure = available
-        .saturating_sub(disk_bytes / 8)
+    let room = available.saturating_sub((disk_bytes / 8).saturating_sub(RESERVED_BYTES));
+    let room = live_bytes
+        .map_or(room, |live| room.saturating_sub(live) / 2)
         .max(disk_bytes / 100);
     if kept.files > free.files || (kept.files > 0 && free.record_bytes < RECORD_BYTES_MAX / 4) {
         Some(Item::files)
-    } else if kept.bytes > without_pressure.min(available / 4 * 3) {
+    } else if kept.bytes > room.min(available / 4 * 3) {
         Some(Item::bytes)
     } else {
         None
@@ -86,6 +98,20 @@ impl Kept {
         }
     }
 
+    fn survey(&mut self, store: &Store) -> Result<Vec<Item>, Error> {
+        let revision = store.revision();
+        let items = log::read_local(store, |tx| survey::items(tx, None))?;
+        self.space.bytes = items.iter().map(Item::bytes).sum();
+        self.space.files = items.iter().map(Item::files).sum();
+        self.live_bytes = items
+            .iter()
+            .flat_map(|item| &item.live)
+            .map(|one| one.size)
+            .sum();
+        (self.revision, self.checks_left) = (revision, items.len() / ITEMS_PER_CHECK);
+        Ok(items)
+    }
+
     /// Removes one part if this server's disk needs that, and returns whether it did.
     pub(crate) async fn give_way(
         &mut self,
@@ -97,21 +123,28 @@ impl Kept {
         free.record_bytes = RECORD_BYTES_MAX.saturating_sub(status.db_bytes);
         self.checks_left = self.checks_left.saturating_sub(1);
         let is_current = self.checks_left > 0 || self.revision == status.revision;
-        if is_current && shortage(self.space, free, disk_bytes).is_none() {
+        if !is_current {
+            self.survey(store)?;
+        }
+        let members = store.members();
+        let with_copy = (members.len() > 1).then_some(self.live_bytes);
+        let checks = std::mem::take(&mut self.checks_without_room) + 1;
+        // A server that is joining or receiving a copy must not cost the cluster its history.
+        let votes = members
+            .iter()
+            .any(|one| one.id == status.member_id && !one.learner);
+        if !votes || shortage(self.space, free, disk_bytes, with_copy).is_none() {
             return Ok(false);
         }
-        let items = log::read_local(store, |tx| survey::items(tx, None))?;
-        self.space.bytes = items.iter().map(Item::bytes).sum();
-        self.space.files = items.iter().map(Item::files).sum();
-        (self.revision, self.checks_left) = (status.revision, items.len() / ITEMS_PER_CHECK);
-        // A joining server with a small disk must not cost the cluster its history.
-        let votes = || {
-            store
-                .members()
-                .iter()
-                .any(|one| one.id == status.member_id && !one.learner)
-        };
-        let measure = shortage(self.space, free, disk_bytes).filter(|_| votes());
+        log::barrier(store).await?;
+        self.checks_without_room = checks;
+        let items = self.survey(store)?;
+        let measure = shortage(
+            self.space,
+            free,
+            disk_bytes,
+            with_copy.filter(|_| checks > CHECKS_WITHOUT_ROOM),
+        );
         let Some((item, removal)) = measure.and_then(|measure| next_removal(&items, measure))
         else {
             return Ok(false);
@@ -137,8 +170,8 @@ mod tests {
 
     #[test]
     fn history_shrinks_before_disk_pressure_and_is_gone_before_the_disk_is_full() {
-        let space = |bytes, files| Space {
-            bytes,
+        let space = |gib: u64, files| Space {
+            bytes: gib << 30,
             files,
             record_bytes: RECORD_BYTES_MAX,
         };
@@ -152,12 +185,16 @@ mod tests {
             (0, 0, false),
         ] {
             assert_eq!(
-                shortage(space(kept, 1), space(free, 9), 1000).is_some(),
+                shortage(space(kept, 1), space(free, 9), 1000 << 30, None).is_some(),
                 is_short,
                 "{kept} {free}"
             );
         }
-        assert!(shortage(space(0, 10), space(900, 9), 1000).is_some());
+        assert!(shortage(space(0, 10), space(900, 9), 1000 << 30, None).is_some());
+        let lacks_room = |live: u64| {
+            shortage(space(200, 1), space(500, 9), 1000 << 30, Some(live << 30)).is_some()
+        };
+        assert_eq!([170, 180].map(lacks_room), [false, true]);
     }
 
     #[test]

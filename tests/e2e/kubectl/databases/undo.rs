@@ -7,7 +7,7 @@ use super::{Session, TEAM, User};
 const DEPLOYMENT: &str = "---
 {apiVersion: apps/v1, kind: Deployment, metadata: {name: shop}, spec: {replicas: 0, selector: {matchLabels: {app: shop}}, template: {
   metadata: {labels: {app: shop}, annotations: {euston.dev/replicated-data: shop}}, spec: {containers: [{name: a, image: 'a:v1'}]}}}}";
-const CREATE: &str = "CREATE TABLE orders AS SELECT 7";
+const CREATE: &str = "CREATE TABLE orders AS SELECT 7; SELECT * FROM orders";
 const READ: &str = "SELECT * FROM orders";
 
 #[test]
@@ -32,7 +32,9 @@ fn a_team_undoes_a_dropped_table_and_a_deletion_but_not_those_of_an_earlier_name
 
     editor.query("shop --create", CREATE);
     let restore = format!("restore shop --to {}", jiff::Timestamp::now());
-    editor.query("shop", "DROP TABLE orders");
+    editor
+        .run("db execute shop -", "DROP TABLE orders")
+        .unwrap();
     assert!(run("list")[0]["historySince"].is_string());
     editor.fails(&format!("db {restore}"), "", "confirm with --yes");
     viewer.fails(

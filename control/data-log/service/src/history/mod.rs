@@ -10,6 +10,7 @@ use axum::extract::{Query, State};
 use axum::handler::Handler;
 use axum::response::Response;
 use euston_access::Action;
+use euston_api::time::whole_seconds;
 use euston_apiserver::ApiServer;
 use euston_apiserver::routes::{Access, Caller, Flow, Right, Route, Routes};
 use euston_client::{Api, errors};
@@ -248,7 +249,10 @@ impl Histories {
     ) -> anyhow::Result<Restored> {
         let requested = match (options.to, options.ago) {
             (Some(to), None) => to,
-            (None, Some(ago)) => Timestamp::now().checked_sub(ago).unwrap_or(Timestamp::MIN),
+            // Every whole second has a point.
+            (None, Some(ago)) => {
+                whole_seconds(Timestamp::now().checked_sub(ago).unwrap_or_default()).0
+            }
             _ => bail!("the request needs either `to` or `ago`"),
         };
         self.has_object(target).await?;
