@@ -248,6 +248,7 @@ pub(crate) struct ContainerState {
 pub(crate) struct Queue {
     pub(crate) state: String,
     pub(crate) backlog: u64,
+    pub(crate) queued: Option<u64>,
     pub(crate) bytes: u64,
     pub(crate) oldest_time: Option<Timestamp>,
     pub(crate) dead_letters: u64,

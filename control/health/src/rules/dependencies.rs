@@ -123,6 +123,15 @@ fn check_events(facts: &Facts, out: &mut Vec<Problem>) {
                 .or_default();
             *bytes = bytes.saturating_add(queue.bytes);
             let age = facts.age(queue.oldest_time);
+            // Long jobs and the user's own limits age a backlog too.
+            let is_paced = queue.queued == Some(0)
+                && queue.last_error.is_none()
+                && object.condition("Ready", "False").is_none();
+            let late = if is_paced {
+                STALLED_SECONDS
+            } else {
+                LATE_SECONDS
+            };
             // A rollout pauses deliveries too.
             if queue.state == "Paused"
                 && object
@@ -138,9 +147,26 @@ fn check_events(facts: &Facts, out: &mut Vec<Problem>) {
                     subject.name
                 );
                 out.push(subject.problem(Warning, "DeliveryPaused", &message, &remedy));
-            } else if queue.backlog > 0 && age > LATE_SECONDS {
+            } else if object
+                .metadata
+                .annotations
+                .contains_key(euston_knative::eventing::HELD)
+            {
+                if queue.backlog > 0 && age > STALLED_SECONDS {
+                    let message = format!(
+                        "{} events wait for a release that subscribes to them",
+                        queue.backlog
+                    );
+                    let remedy = format!(
+                        "deploy that release, or discard them with `euston event purge {}`",
+                        subject.arguments()
+                    );
+                    out.push(subject.problem(Warning, "DeliveryHeld", &message, &remedy));
+                }
+            } else if queue.backlog > 0 && age > late {
                 let cause = queue.last_error.as_ref().map(|error| format!(": {error}"));
-                let severity = Severity::failure_if(cause.is_some() || age > STALLED_SECONDS);
+                let severity =
+                    Severity::failure_if(cause.is_some() || (age > STALLED_SECONDS && !is_paced));
                 let message = format!(
                     "its backlog of {} is {} old{}",
                     queue.backlog,

@@ -184,10 +184,12 @@ impl Facts {
         self.add("Trigger", "t", json!({"spec": spec, "status": {"queue": {"backlog": 1, "oldestTime": oldest, "lastError": error}}}));
     }
 
-    fn paused_trigger(&mut self) {
+    /// Its event is not queued for the subscriber.
+    fn idle_trigger(&mut self, state: &str) {
         let metadata = json!({"annotations": {"euston.dev/paused": "true"}});
-        let queue = json!({"state": "Paused", "backlog": 1, "oldestTime": EARLIER});
-        let trigger = json!({"metadata": metadata, "status": {"queue": queue}});
+        let queue = json!({"state": state, "queued": 0, "backlog": 1, "oldestTime": EARLIER});
+        let spec = json!({"subscriber": {"ref": {"kind": "Service", "name": "front"}}});
+        let trigger = json!({"metadata": metadata, "spec": spec, "status": {"queue": queue}});
         self.add("Trigger", "t", trigger);
     }
 
@@ -244,7 +246,7 @@ fn a_server_is_healthy_only_with_both_logs_and_its_images() {
         (|f| { f.cut(2, 3); f.cut(3, 2) }, "healthy [1, 1] LinkDown"),
         (|f| f.silent(3).cut(1, 3), "unreachable [0, 0] LinkDown ServerUnreachable"),
         (|f| _ = f.silent(3), "unknown [0, 0] ServerUnresponsive"),
-        (|f| f.local(1).history_off = Some(String::new()), "healthy [1, 1] HistoryOff"),
+        (|f| f.local(1).history_off = Some(String::new()), "healthy [1, 1] HistoryOff?"),
         (|f| f.local(3).is_history_shortened = true, "healthy [1, 1] HistoryShortened"),
         (|f| f.data(3).failure = Some(String::new()), "data-log-down [1, 0] DataLogDown"),
         (|f| f.data(3).is_current = false, "data-log-lagging [1, 0] DataLogLagging"),
@@ -327,7 +329,8 @@ fn an_application_has_the_problems_of_its_pods_requests_and_dependencies() {
         (|f| f.traffic([u64::MAX; 5]), "RequestsShed ReplicaEjected?"),
         (|f| f.trigger(NOW, Some("500")), ""),
         (|f| f.trigger(EARLIER, None), "DeliveryStalled?"),
-        (|f| f.paused_trigger(), "DeliveryPaused?"),
+        (|f| f.idle_trigger("Paused"), "DeliveryPaused?"),
+        (|f| f.idle_trigger("Active"), ""),
         (|f| f.trigger(EARLIER, Some("500")), "DeliveryStalled"),
         (|f| f.damage(&[1, 2, 3], true), "DataDamaged"),
         (|f| f.damage(&[1, 2], false), ""),
