@@ -53,8 +53,9 @@ fn the_command_line_imports_only_lower_layers() {
             &["agent", "cloud", "new", "store"],
             &["dashboard", "reload", "secret", "volume"],
             &["app"],
-            &["backup", "certificate", "deploy", "encryption"],
+            &["certificate", "deploy", "encryption"],
             &["db", "event", "image", "kv", "token", "version"],
+            &["backup"],
             &["kubeconfig", "status", "streaming"],
             // Flags and helpers that commands share.
             &["acme", "cluster", "project"],
@@ -114,7 +115,7 @@ fn backups_import_only_lower_layers() {
             &["catalog"],
             &["archive", "location", "selection"],
             &["names", "s3_options", "volume_entries"],
-            &["files", "s3"],
+            &["encryption", "files", "s3"],
             &["volume_transfer"],
         ],
     );
