@@ -370,7 +370,7 @@ mod tests {
             let response = Response::builder()
                 .status(status)
                 .header(&crate::event::RESULT, result);
-            let response = response.body(crate::empty()).unwrap();
+            let response = response.body(crate::body::empty()).unwrap();
             assert_eq!(
                 tally.judge(CallClass::Job, is_canary, &response),
                 expect,
