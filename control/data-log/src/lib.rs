@@ -24,6 +24,9 @@ mod damage;
 mod decide;
 mod directory;
 mod events;
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub mod fuzz;
 mod health;
 mod history;
 mod inbox;

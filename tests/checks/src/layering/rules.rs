@@ -54,7 +54,12 @@ pub const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-data-log",
-        &["euston-data", "raft-store", "raft-store-peer"],
+        &[
+            "euston-data",
+            "fuzz-support",
+            "raft-store",
+            "raft-store-peer",
+        ],
         "the data log gets its authorization and limits through a trait",
     ),
     (
