@@ -28,7 +28,7 @@ pub(super) enum AppCommand {
     Scale(ScaleArgs),
     /// Return to the last working release, with its image and variables
     Rollback(RollbackArgs),
-    /// Delete an application, and keep its data
+    /// Delete an application and its undelivered events, and keep its other data
     Delete(DeleteArgs),
 }
 

@@ -17,6 +17,7 @@ use super::references::references;
 use super::releases::{images, releases};
 use super::session::{Session, bounded};
 use crate::deploy::Target;
+use crate::deploy::event_warnings::contents;
 use crate::deploy::json::{items, text};
 use crate::output::{self, Format};
 use crate::project::NAME_LABEL;
@@ -45,6 +46,8 @@ struct Plan {
     /// The repository whose tag is removed.
     repository: Option<String>,
     kept: BTreeSet<String>,
+    /// The events that are deleted with the objects.
+    discarded: Vec<String>,
 }
 
 /// The output of `-o json`.
@@ -52,6 +55,8 @@ struct Plan {
 pub(crate) struct Report {
     deleted: Vec<String>,
     kept: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    discarded: Vec<String>,
 }
 
 impl Plan {
@@ -68,6 +73,8 @@ impl Plan {
             let (kind, name) = (*kind, name(object));
             if RELATED[..GENERATED].contains(&kind) && is_generated(object) {
                 plan.objects.push((kind, name.to_owned()));
+                plan.discarded
+                    .extend(contents(object).map(|what| format!("{what} of {}", id(kind, name))));
             } else if is_controlled_by(object, &app.object) {
                 // The garbage collector deletes it.
             } else if templates.iter().any(|template| uses(template, kind, name))
@@ -88,6 +95,7 @@ impl Plan {
         Report {
             deleted: objects.chain(tag).collect(),
             kept: self.kept.iter().cloned().collect(),
+            discarded: self.discarded.clone(),
         }
     }
 }
@@ -189,9 +197,12 @@ pub(crate) async fn delete_application(target: &Target, name: &str) -> anyhow::R
 }
 
 impl Report {
-    fn text(&self, [deleted, kept]: [&str; 2]) -> String {
+    fn text(&self, [deleted, discarded, kept]: [&str; 3]) -> String {
         let list = |ids: &[String]| String::from_iter(ids.iter().map(|id| format!("  {id}\n")));
         let mut text = format!("{deleted}:\n{}", list(&self.deleted));
+        if !self.discarded.is_empty() {
+            text += &format!("{discarded}:\n{}", list(&self.discarded));
+        }
         if !self.kept.is_empty() {
             text += &format!("{kept}:\n{}", list(&self.kept));
         }
@@ -205,13 +216,18 @@ pub(super) async fn run(session: &Session, args: &DeleteArgs) -> anyhow::Result<
     let plan = bounded(plan(target, &app)).await?;
     if !args.yes {
         let heading = format!("This deletes from {location}");
-        eprint!("{}", plan.report().text([&heading, "It keeps"]));
+        eprint!(
+            "{}",
+            plan.report().text([&heading, "It discards", "It keeps"])
+        );
         confirm(&app.id())?;
     }
     let report = bounded(execute(target, plan)).await?;
     match session.format {
         Format::Json => output::json(&report),
-        Format::Text => output::text(&report.text([&format!("Deleted from {location}"), "Kept"])),
+        Format::Text => {
+            output::text(&report.text([&format!("Deleted from {location}"), "Discarded", "Kept"]))
+        }
     }
 }
 
@@ -236,6 +252,18 @@ mod tests {
 
     use super::super::model::tests::app;
     use super::*;
+
+    #[test]
+    fn discarded_events_are_counted() {
+        let metadata = json!({"name": "shop", "labels": {NAME_LABEL: "shop"}});
+        let trigger =
+            json!({"metadata": metadata, "status": {"queue": {"backlog": 3, "deadLetters": 1}}});
+        let app = app("Deployment", json!({"metadata": metadata}));
+        let report = Plan::new(&app, &[], &[("Trigger", trigger)]).report();
+        let text = report.text(["Deleted", "Discarded", "Kept"]);
+        let expect = "Discarded:\n  3 undelivered events and 1 dead letter of trigger/shop\n";
+        assert!(text.ends_with(expect), "{text}");
+    }
 
     #[test]
     fn generated_objects_are_deleted_and_data_is_kept() {

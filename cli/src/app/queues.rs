@@ -12,6 +12,8 @@ use crate::output;
 use crate::project::NAME_LABEL;
 
 const ERROR_CHARS_MAX: usize = 80;
+/// The controller sets it while another object of the same subscription goes first.
+const WAITING: &str = "euston.dev/waiting";
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -20,6 +22,8 @@ pub(super) struct Queue {
     name: String,
     state: &'static str,
     backlog: i64,
+    /// The part of the backlog that waits for its delay or for a retry.
+    delayed: i64,
     dead_letters: i64,
     last_error: String,
 }
@@ -44,8 +48,13 @@ pub(super) async fn load(
             if !leads_here && object["metadata"]["labels"][NAME_LABEL] != app.name() {
                 continue;
             }
-            let mut states =
-                [(PAUSED, "paused"), (HELD, "held"), (DRAINING, "draining")].into_iter();
+            let mut states = [
+                (PAUSED, "paused"),
+                (HELD, "held"),
+                (WAITING, "waiting"),
+                (DRAINING, "draining"),
+            ]
+            .into_iter();
             let state = states.find(|(key, _)| annotation(&object, key) == Some("true"));
             let queue = &object["status"]["queue"];
             queues.push(Queue {
@@ -53,6 +62,7 @@ pub(super) async fn load(
                 name: name(&object).to_owned(),
                 state: state.map_or("active", |(_, word)| word),
                 backlog: number(&queue["backlog"]),
+                delayed: number(&queue["delayed"]),
                 dead_letters: number(&queue["deadLetters"]),
                 last_error: text(&queue["lastError"]).to_owned(),
             });
@@ -68,12 +78,20 @@ pub(super) fn table(queues: &[Queue]) -> String {
             id(one.kind, &one.name),
             one.state.to_owned(),
             one.backlog.to_string(),
+            one.delayed.to_string(),
             one.dead_letters.to_string(),
             format!("{error:.ERROR_CHARS_MAX$}"),
         ]
     });
     output::table(
-        &["EVENTS", "STATE", "BACKLOG", "DEAD LETTERS", "LAST ERROR"],
+        &[
+            "EVENTS",
+            "STATE",
+            "BACKLOG",
+            "DELAYED",
+            "DEAD LETTERS",
+            "LAST ERROR",
+        ],
         &Vec::from_iter(rows),
     )
 }

@@ -114,7 +114,23 @@ pub(super) async fn run(
     let current_port = current_port.filter(|port| *port != 0);
     let events =
         events::Changes::prepare(target, plan, args, &existing.deployment, warnings).await?;
+    let is_protected = plan.workload.port().is_some()
+        && args
+            .project
+            .as_ref()
+            .is_some_and(|one| one.file.protect_event_paths);
+    let draining_paths = events
+        .as_ref()
+        .filter(|_| is_protected)
+        .map(events::Changes::draining_paths)
+        .unwrap_or_default();
+    for path in &draining_paths {
+        warnings.push(format!(
+            "{path} stays protected; the first deployment after its backlog has drained opens it"
+        ));
+    }
     let choices = Choices {
+        draining_paths,
         lists_events: events.is_some(),
         replicas: args.replicas.or(current).unwrap_or(1).max(1),
         node_port: args.node_port.or(current_port),

@@ -1,6 +1,7 @@
 //! The Broker, Triggers and PingSources that `[events]` of `euston.toml` declares. The pod template lists the latter two, and a
 //! controller writes them as the rollout proceeds.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
@@ -9,7 +10,8 @@ use euston_knative::eventing::{self, DRAINING, HELD, Spec};
 use serde_json::{Value, json};
 
 use super::args::DeployArgs;
-use super::json::{items, number, text};
+use super::event_warnings::{self, has};
+use super::json::{items, text};
 use super::plan::{Plan, Workload};
 use super::target::Target;
 use crate::project::{NAME_LABEL, selector};
@@ -87,10 +89,6 @@ fn name(object: &Value) -> &str {
     text(&object["metadata"]["name"])
 }
 
-fn has(object: &Value, flag: &str) -> bool {
-    object["metadata"]["annotations"][flag] == "true"
-}
-
 /// The annotation of a Deployment's or ReplicaSet's template.
 fn listed(workload: &Value) -> Option<&str> {
     workload["spec"]["template"]["metadata"]["annotations"][EVENTS].as_str()
@@ -154,6 +152,12 @@ impl Changes {
                     live["spec"]["broker"] == object["spec"]["broker"],
                     "Trigger {name} cannot move to another Broker; give the subscription another name"
                 );
+                if live["spec"]["filter"]["attributes"] != object["spec"]["filter"]["attributes"] {
+                    warnings.push(format!(
+                        "{kind} {name} changes its filter but keeps one backlog: the new handler gets earlier events, and after a \
+                         rollback the old handler gets later ones. A subscription with another name keeps them apart"
+                    ));
+                }
             }
             target.apply(&object, true).await?;
             if kind == "PingSource" {
@@ -178,6 +182,28 @@ impl Changes {
             wanted,
             live,
         }))
+    }
+
+    /// The paths that only removed subscriptions and schedules deliver to. Their counts lag, so empty ones are included.
+    pub(super) fn draining_paths(&self) -> BTreeSet<String> {
+        let path = |one: &Declaration| one.path.as_deref().unwrap_or("/").to_owned();
+        let is_new = |it: &Declaration| {
+            !self.live.iter().any(|(kind, one)| {
+                *kind == it.kind && name(one) == it.name && !has(one, DRAINING) && !has(one, HELD)
+            })
+        };
+        let is_taken_over = |old: &Declaration| {
+            self.wanted
+                .iter()
+                .any(|it| path(it) == path(old) || it.spec == old.spec && is_new(it))
+        };
+        self.live
+            .iter()
+            .filter(|(kind, one)| !is_among(&self.wanted, *kind, one) && !has(one, HELD))
+            .map(|(kind, one)| Declaration::of(*kind, one))
+            .filter(|old| !is_taken_over(old))
+            .map(|old| path(&old))
+            .collect()
     }
 
     /// Creates the Broker. Earlier releases that list no subscriptions get the present ones, for a rollback.
@@ -228,8 +254,16 @@ impl Changes {
         });
         let removed =
             Vec::from_iter(gone.map(|(kind, one)| format!("{} {}", kind.name(), name(one))));
-        warnings.extend(removed.iter().map(|what| format!("removed the {what}")));
-        warnings.extend(wait(target, name(workload), listed(workload), &self.wanted).await?);
+        let remaining = wait(target, name(workload), listed(workload), &self.wanted).await?;
+        for what in &removed {
+            if !remaining
+                .iter()
+                .any(|one| one.starts_with(&format!("{what} ")))
+            {
+                warnings.push(format!("removed the {what}"));
+            }
+        }
+        warnings.extend(remaining);
         Ok(removed)
     }
 }
@@ -311,23 +345,12 @@ async fn wait(
             tokio::time::sleep(POLL).await;
         }
     }
-    for (kind, object) in live
-        .iter()
-        .filter(|(kind, one)| !is_among(wanted, *kind, one))
-    {
-        let (kind, name, queue) = (kind.name(), name(object), &object["status"]["queue"]);
-        let command = format!(
-            "`kubectl delete {} {name} -n {}`",
-            kind.to_lowercase(),
-            target.namespace
-        );
-        match number(&queue["backlog"]) + number(&queue["deadLetters"]) {
-            _ if !has(object, DRAINING) => warnings.push(format!(
-                "{kind} {name} still gets new events; upgrade the servers, or run {command} when its backlog is empty"
-            )),
-            0 => {}
-            count => warnings.push(format!("{kind} {name} stays until its {count} events are delivered; {command} discards them")),
-        }
+    for (kind, object) in &live {
+        let why = match is_among(wanted, *kind, object) {
+            true => event_warnings::paused(kind.name(), object),
+            false => event_warnings::remaining(kind.name(), object),
+        };
+        warnings.extend(why.map(|why| format!("{} {} {why}", kind.name(), name(object))));
     }
     Ok(warnings)
 }
@@ -340,5 +363,29 @@ fn why_not_ready(object: &Value) -> Option<&str> {
     match ready.filter(|_| status["observedGeneration"] == object["metadata"]["generation"]) {
         Some(ready) => (ready["status"] != "True").then(|| text(&ready["message"])),
         None => Some("it has no current status"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_removed_subscription_drains_to_its_old_path() {
+        let declare = |(name, filter): (&str, &str)| -> Declaration {
+            let fields = json!({"kind": "Trigger", "name": name, "path": format!("/{name}"), "spec": {"filter": filter}});
+            serde_json::from_value(fields).unwrap()
+        };
+        let live = [("kept", "x"), ("removed", "x"), ("old", "y")].map(|one| {
+            let mut object = Value::Null;
+            declare(one).write("shop", &mut object);
+            (Kind::Trigger, object)
+        });
+        let changes = Changes {
+            broker: None,
+            wanted: [("kept", "x"), ("new", "y")].map(declare).into(),
+            live: live.into(),
+        };
+        assert_eq!(Vec::from_iter(changes.draining_paths()), ["/removed"]);
     }
 }

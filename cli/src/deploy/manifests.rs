@@ -48,6 +48,8 @@ pub(super) struct Choices {
     pub(super) scope: BucketScope,
     /// Whether the template lists its subscriptions and schedules, even if it has none.
     pub(super) lists_events: bool,
+    /// Protected in addition to the declared paths.
+    pub(super) draining_paths: BTreeSet<String>,
 }
 
 /// The objects of a first deployment to a cluster with every feature.
@@ -57,6 +59,7 @@ pub(super) fn plain(plan: &Plan, args: &DeployArgs) -> anyhow::Result<Vec<Value>
         node_port: args.node_port,
         https: Https::Acme,
         lists_events: plan.events.is_some(),
+        draining_paths: BTreeSet::new(),
         data: plan.data.annotations.clone(),
         scope: args.bucket_scope.unwrap_or(BucketScope::Namespace),
     };
@@ -131,7 +134,8 @@ pub(super) fn render(
     let paths = Vec::from_iter(
         declared
             .iter()
-            .map(|one| one.path.as_deref().unwrap_or("/")),
+            .map(|one| one.path.as_deref().unwrap_or("/"))
+            .chain(choices.draining_paths.iter().map(String::as_str)),
     );
     let is_protected = file.protect_event_paths && !paths.is_empty();
     annotate(

@@ -12,6 +12,7 @@ mod build;
 mod changes;
 mod data;
 mod domains;
+pub(crate) mod event_warnings;
 pub(crate) mod events;
 pub(crate) mod json;
 mod logs;

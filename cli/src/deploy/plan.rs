@@ -15,6 +15,7 @@ use euston_spin::{
 
 use super::args::DeployArgs;
 use super::data::{Data, Script, Store};
+use super::event_warnings;
 use super::variables::{Environment, Setting};
 use crate::project::{File, workload_name};
 
@@ -131,6 +132,14 @@ impl Plan {
                 !plan.env.contains_key(SINK),
                 "{SINK} is set by [events]; choose its Broker with `broker`"
             );
+            let limit = args
+                .project
+                .as_ref()
+                .and_then(|one| one.file.request_timeout);
+            for one in &events.subscriptions {
+                plan.warnings
+                    .extend(event_warnings::of_subscription(one, limit));
+            }
         }
         plan = plan.in_namespace(args.namespace.as_deref().unwrap_or("default"));
         let mut stores = Vec::new();

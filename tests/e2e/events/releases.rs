@@ -95,9 +95,10 @@ async fn subscriptions_return_with_their_release_and_take_only_deliveries() {
     deploy("renamed", "/v2");
     queues(json!([
         ["shop-orders", "paused", 1],
-        ["shop-renamed", "active", 0]
+        ["shop-renamed", "paused", 0]
     ]))
     .await;
+    run("event resume shop-renamed");
     run("event resume shop-orders");
     arrival("before", "/v2").await;
     queues(json!([["shop-renamed", "active", 0]])).await;

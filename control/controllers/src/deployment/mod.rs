@@ -10,7 +10,7 @@ mod status;
 #[cfg(test)]
 mod plan_tests;
 
-pub(crate) use revision::{by_creation, same_template};
+pub(crate) use revision::{by_creation, is_restored, same_template};
 
 pub(crate) use revision::DESIRED_REPLICAS;
 

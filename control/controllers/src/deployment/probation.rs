@@ -56,7 +56,7 @@ pub(super) fn begin(rs: &mut ReplicaSet, open: Vec<Class>, now: Timestamp) {
 
 pub(super) fn message(revision: i64) -> String {
     format!(
-        "Revision {revision} had no traffic during its rollout; it is rolled back if its first requests or jobs fail."
+        "Revision {revision} had no traffic of its own during its rollout; it is rolled back if its first requests or jobs fail."
     )
 }
 

@@ -58,6 +58,23 @@ pub(crate) fn by_creation(a: &ReplicaSet, b: &ReplicaSet) -> std::cmp::Ordering 
         .then_with(|| a.metadata.name.cmp(&b.metadata.name))
 }
 
+/// Whether the Deployment has returned to this ReplicaSet from a later one, as in every kind of rollback.
+pub(crate) fn is_restored(current: &ReplicaSet, all: &[std::sync::Arc<ReplicaSet>]) -> bool {
+    let own = &current.metadata;
+    let others = all
+        .iter()
+        .map(|rs| &rs.metadata)
+        .filter(|other| other.uid != own.uid);
+    others
+        .max_by_key(|other| revision(other))
+        .is_some_and(|left| {
+            // Its new revision may not be written yet.
+            revision(left) > revision(own)
+                || annotation(own, REVISION_HISTORY).is_some()
+                    && left.creation_timestamp >= own.creation_timestamp
+        })
+}
+
 /// The object's revision annotation, or 0 if it has none.
 pub(super) fn revision(meta: &ObjectMeta) -> i64 {
     annotation(meta, DEPLOYMENT_REVISION)

@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use super::subscriber::service_of;
 use crate::knative::conditions::Condition;
+use crate::release::WAITING;
 
 pub(super) fn resource(kind: Kind) -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk(kind.group(), "v1", kind.name()))
@@ -52,6 +53,8 @@ pub(super) struct Object {
     /// Whether `spec.delivery.format` is `json`.
     #[serde(skip)]
     pub(super) is_structured: bool,
+    /// See [`WAITING`].
+    pub(super) is_waiting: bool,
     /// Why it is invalid.
     #[serde(skip)]
     pub(super) problem: Option<String>,
@@ -138,6 +141,7 @@ impl Object {
     pub(super) fn decode(kind: Kind, text: &str) -> serde_json::Result<Self> {
         let mut value: Value = serde_json::from_str(text)?;
         let (spec, report) = Spec::read(kind, &value);
+        let is_waiting = value["metadata"]["annotations"][WAITING] == "true";
         let mut metadata: ObjectMeta = euston_json::from_value(&value["metadata"].take())?;
         let (controls, delivery) = (
             Controls::read(kind, &metadata).0,
@@ -156,6 +160,7 @@ impl Object {
                 .as_str()
                 .is_some_and(|text| !text.is_empty()),
             is_structured: delivery["format"] == "json",
+            is_waiting,
             problem,
             status: Status::deserialize(&value["status"]).unwrap_or_default(),
         })

@@ -64,7 +64,7 @@ impl<'a> Plan<'a> {
         };
         controls.interval = own.interval;
         controls.is_structured = own.is_structured.unwrap_or(self.options.is_structured);
-        controls.is_paused = own.is_paused;
+        controls.is_paused = own.is_paused || self.object.is_waiting;
         controls.is_outgoing = own.is_outgoing;
         controls.is_draining = own.is_draining;
         controls.replaces.clone_from(&own.replaces);

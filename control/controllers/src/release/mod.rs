@@ -1,5 +1,6 @@
 //! Gives a Deployment the Triggers and PingSources that its pod template declares, so that every rollback restores them.
 
+mod order;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -18,8 +19,9 @@ use kube::api::PostParams;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use serde_json::{Value, json};
 
-use self::plan::Live;
-use crate::deployment::same_template;
+pub(crate) use self::order::WAITING;
+use self::plan::{Live, Rollout};
+use crate::deployment::{is_restored, same_template};
 use crate::error::{Attempt, Error};
 use crate::informers::BY_CONTROLLER;
 use crate::run::{Reconcile, run_controller};
@@ -145,8 +147,11 @@ impl Reconcile for Controller {
             let objects = informer.by_index(BY_APPLICATION, &key.to_string());
             live.extend(objects.iter().map(|one| Live::new(*kind, json!(**one))));
         }
-        let is_rolled_out = current.is_some_and(|rs| is_rolled_out(&deployment, rs, &sets));
-        for (kind, object) in plan::plan(&key.name, &wanted, is_rolled_out, &live) {
+        let rollout = Rollout {
+            is_complete: current.is_some_and(|rs| is_rolled_out(&deployment, rs, &sets)),
+            is_rollback: current.is_some_and(|rs| is_restored(rs, &sets)),
+        };
+        for (kind, object) in plan::plan(&key.name, &wanted, rollout, &live) {
             let written = Box::pin(self.write(key, kind, object)).await;
             written.inspect_err(|error| {
                 // The others only mean that the cache is behind.

@@ -4,11 +4,19 @@
 //! switch comes when only the new pods are left. A Trigger stops collecting only after the dispatcher has its successor.
 
 use euston_api::release::{Declaration, Kind, annotate};
-use euston_knative::eventing::{DRAINING, HELD, OUTGOING, REPLACES};
+use euston_knative::eventing::{DRAINING, HELD, OUTGOING, PAUSED, REPLACES};
 use serde_json::Value;
 
-/// Of the Trigger that collects for a changed filter. No name in `euston.toml` has a dot.
-const NEXT_SUFFIX: &str = ".next";
+use super::order::{self, NEXT_SUFFIX, SUCCESSOR, WAITING};
+
+/// The rollout of the release whose declarations are wanted.
+#[derive(Clone, Copy)]
+pub(super) struct Rollout {
+    /// Only its pods are left.
+    pub(super) is_complete: bool,
+    /// It is older than the release that it replaces, so it has no handlers for what that one added.
+    pub(super) is_rollback: bool,
+}
 
 /// An existing object of the application.
 pub(super) struct Live {
@@ -18,10 +26,7 @@ pub(super) struct Live {
 
 impl Live {
     pub(super) fn new(kind: Kind, object: Value) -> Self {
-        let name = object["metadata"]["name"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned();
+        let name = order::name(&object).to_owned();
         let declared = Declaration {
             kind,
             name,
@@ -35,7 +40,7 @@ impl Live {
     }
 
     fn has(&self, flag: &str) -> bool {
-        self.object["metadata"]["annotations"][flag] == "true"
+        order::has(&self.object, flag)
     }
 
     fn is_active(&self) -> bool {
@@ -63,15 +68,16 @@ fn takes_same_events(a: &Declaration, b: &Declaration) -> bool {
 struct Planner<'a> {
     application: &'a str,
     wanted: &'a [Declaration],
+    rollout: Rollout,
     live: Vec<&'a Live>,
     writes: Vec<(Kind, Value)>,
 }
 
-/// The objects to create or replace, in order. `is_rolled_out`: only pods of the release that declares `wanted` are left.
+/// The objects to create or replace, in order.
 pub(super) fn plan(
     application: &str,
     wanted: &[Declaration],
-    is_rolled_out: bool,
+    rollout: Rollout,
     live: &[Live],
 ) -> Vec<(Kind, Value)> {
     let is_managed = |one: &&Live| {
@@ -80,6 +86,7 @@ pub(super) fn plan(
     let mut planner = Planner {
         application,
         wanted,
+        rollout,
         live: live.iter().filter(is_managed).collect(),
         writes: Vec::new(),
     };
@@ -91,12 +98,12 @@ pub(super) fn plan(
     if planner.writes.is_empty()
         && triggers.all(|one| planner.find(one).is_some_and(Live::is_collecting))
     {
-        planner.retire(&held, is_rolled_out);
-        if is_rolled_out {
+        planner.retire(&held);
+        if rollout.is_complete {
             planner.activate();
         }
     }
-    planner.writes
+    planner.finish()
 }
 
 impl<'a> Planner<'a> {
@@ -114,8 +121,19 @@ impl<'a> Planner<'a> {
         same.max_by_key(|one| (one.name == name, one.path == of.declared.path))
     }
 
+    /// Whether it is about to take over from an object that the user has paused.
+    fn inherits_pause(&self, declared: &Declaration) -> bool {
+        self.rollout.is_complete
+            && !self.find(declared).is_some_and(Live::is_active)
+            && self.live.iter().any(|one| {
+                one.is_active() && one.has(PAUSED) && self.successor(one) == Some(declared)
+            })
+    }
+
+    /// `link` is [`REPLACES`] or [`SUCCESSOR`], with its value.
+    ///
     /// An unchanged declaration leaves the spec alone, so that changes with kubectl last until the next deployment.
-    fn write(&mut self, declared: &Declaration, flags: &[&str], replaces: &str) {
+    fn write(&mut self, declared: &Declaration, flags: &[&str], link: Option<(&str, &str)>) {
         let before = self.find(declared).map_or(&Value::Null, |one| &one.object);
         let mut object = before.clone();
         if Declaration::recorded(before).as_ref() != Some(declared) {
@@ -124,11 +142,13 @@ impl<'a> Planner<'a> {
         for flag in [DRAINING, HELD, OUTGOING] {
             annotate(&mut object, flag, flags.contains(&flag).then_some("true"));
         }
-        annotate(
-            &mut object,
-            REPLACES,
-            Some(replaces).filter(|names| !names.is_empty()),
-        );
+        for key in [REPLACES, SUCCESSOR] {
+            let link = link.filter(|(given, value)| *given == key && !value.is_empty());
+            annotate(&mut object, key, link.map(|(_, value)| value));
+        }
+        if self.inherits_pause(declared) {
+            annotate(&mut object, PAUSED, Some("true"));
+        }
         if object != *before {
             self.writes.push((declared.kind, object));
         }
@@ -144,7 +164,7 @@ impl<'a> Planner<'a> {
             self.write(
                 &one.declared,
                 if is_handled { &[] } else { &[OUTGOING] },
-                "",
+                None,
             );
             if !stays && one.declared.kind == Kind::Trigger {
                 replaced.push(one.declared.name.as_str());
@@ -159,31 +179,40 @@ impl<'a> Planner<'a> {
                 Some(_) => one.name.push_str(NEXT_SUFFIX),
                 None => {}
             }
-            self.write(&one, &[HELD], &replaced.join(","));
+            self.write(&one, &[HELD], Some((REPLACES, &replaced.join(","))));
             held.push(one);
         }
         held
     }
 
-    /// Events that were collected for a release that never took over stay held until a release takes them.
-    fn retire(&mut self, held: &[Declaration], is_rolled_out: bool) {
+    /// Events that were collected for a release that never took over, or was rolled back, stay held until a release takes them.
+    fn retire(&mut self, held: &[Declaration]) {
         for one in self.live.clone() {
             if self.wanted.iter().chain(held).any(|it| one.is(it))
-                || one.is_active() && !is_rolled_out
+                || one.is_active() && !self.rollout.is_complete
             {
                 continue;
             }
-            let successor = self.successor(one).filter(|_| is_rolled_out);
+            let recorded = order::annotation(&one.object, SUCCESSOR);
+            let followed = self.wanted.iter().find(|it| {
+                Some(it.name.as_str()) == recorded && takes_same_events(it, &one.declared)
+            });
             // Another subscription may always have had the same filter, for another purpose.
-            let successor = successor.filter(|it| {
+            let successor = self.successor(one).filter(|it| {
                 it.name == one.declared.name.trim_end_matches(NEXT_SUFFIX)
                     || !self.find(it).is_some_and(Live::is_active)
             });
+            let successor = followed.or(successor);
+            let is_undone = self.rollout.is_rollback
+                && successor.is_none()
+                && (one.is_active() || recorded.is_some());
+            let successor = successor.filter(|_| self.rollout.is_complete);
+            let link = successor.map(|it| it.name.as_str()).or(recorded);
             let declared = Declaration {
                 path: successor.unwrap_or(&one.declared).path.clone(),
                 ..one.declared.clone()
             };
-            let is_unwanted = one.has(HELD) && successor.is_none();
+            let is_unwanted = is_undone || one.has(HELD) && successor.is_none();
             self.write(
                 &declared,
                 if is_unwanted {
@@ -191,7 +220,7 @@ impl<'a> Planner<'a> {
                 } else {
                     &[DRAINING]
                 },
-                "",
+                link.map(|name| (SUCCESSOR, name)),
             );
         }
     }
@@ -201,7 +230,29 @@ impl<'a> Planner<'a> {
         let mut wanted = Vec::from_iter(self.wanted);
         wanted.sort_by_key(|one| !self.find(one).is_some_and(Live::is_active));
         for one in wanted {
-            self.write(one, &[], "");
+            self.write(one, &[], None);
         }
+    }
+
+    /// The writes, with [`WAITING`] as it must be after them.
+    fn finish(self) -> Vec<(Kind, Value)> {
+        let (mut all, mut writes) = (self.writes, Vec::new());
+        let written = all.len();
+        for one in self.live {
+            if !all.iter().any(|(kind, it)| {
+                *kind == one.declared.kind && order::name(it) == one.declared.name
+            }) {
+                all.push((one.declared.kind, one.object.clone()));
+            }
+        }
+        for (index, (kind, object)) in all.iter().enumerate() {
+            let must_wait = order::must_wait(*kind, object, &all);
+            if index < written || must_wait != order::has(object, WAITING) {
+                let mut object = object.clone();
+                annotate(&mut object, WAITING, must_wait.then_some("true"));
+                writes.push((*kind, object));
+            }
+        }
+        writes
     }
 }

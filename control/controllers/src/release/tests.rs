@@ -1,18 +1,23 @@
 //! Sequences of releases. One write is applied at a time, so every step is also one of a new leader.
 
 use euston_api::release::{Declaration, Kind};
-use euston_knative::eventing::{DRAINING, HELD, OUTGOING, REPLACES};
+use euston_knative::eventing::{CONCURRENCY, DRAINING, HELD, OUTGOING, PAUSED, REPLACES};
 use serde_json::{Value, json};
 
-use super::plan::{Live, plan};
+use super::order::WAITING;
+use super::plan::{Live, Rollout, plan};
+use crate::deployment::is_restored;
 
-/// From words of the form `NAME:TYPE:PATH`.
+/// From words of the form `NAME:TYPE:PATH[:CONCURRENCY]`.
 fn release(text: &str) -> Vec<Declaration> {
     let declare = |word: &str| {
         let parts = Vec::from_iter(word.split(':'));
         let spec = json!({"broker": "default", "filter": {"attributes": {"type": parts[1]}}});
+        let limits = parts
+            .get(3)
+            .map_or(json!({}), |count| json!({CONCURRENCY: count}));
         serde_json::from_value(
-            json!({"kind": "Trigger", "name": parts[0], "path": parts[2], "spec": spec}),
+            json!({"kind": "Trigger", "name": parts[0], "path": parts[2], "annotations": limits, "spec": spec}),
         )
         .unwrap()
     };
@@ -54,14 +59,30 @@ impl World {
     }
 
     /// Returns the Triggers. Events of the types `kept` must be stored after every write.
-    fn settle(&mut self, wanted: &str, is_rolled_out: bool, kept: &[&str]) -> String {
+    fn settle(&mut self, wanted: &str, is_complete: bool, kept: &[&str]) -> String {
+        self.run(
+            wanted,
+            Rollout {
+                is_complete,
+                is_rollback: false,
+            },
+            kept,
+        )
+    }
+
+    fn deploy(&mut self, wanted: &str) -> String {
+        self.settle(wanted, false, &[]);
+        self.settle(wanted, true, &[])
+    }
+
+    fn run(&mut self, wanted: &str, rollout: Rollout, kept: &[&str]) -> String {
         for _ in 0..30 {
             let live = Vec::from_iter(
                 self.0
                     .iter()
                     .map(|one| Live::new(Kind::Trigger, one.clone())),
             );
-            let Some((_, object)) = plan("shop", &release(wanted), is_rolled_out, &live)
+            let Some((_, object)) = plan("shop", &release(wanted), rollout, &live)
                 .into_iter()
                 .next()
             else {
@@ -81,7 +102,7 @@ impl World {
 }
 
 fn describe(object: &Value) -> String {
-    let flags = [DRAINING, HELD, OUTGOING]
+    let flags = [DRAINING, HELD, OUTGOING, PAUSED, WAITING]
         .into_iter()
         .filter(|flag| annotation(object, flag) == "true");
     let flags = String::from_iter(flags.map(|flag| flag.replace("euston.dev/", "+")));
@@ -176,4 +197,117 @@ fn a_release_keeps_what_others_set_and_can_subscribe_only_itself() {
         (&sink, "true")
     );
     assert!(!object["spec"].to_string().contains("other"));
+}
+
+#[test]
+fn a_rollback_holds_the_subscriptions_that_its_release_lacks() {
+    let rollback = Rollout {
+        is_complete: true,
+        is_rollback: true,
+    };
+    for (new, expect, again) in [
+        (
+            "a:x:/1 b:y:/2",
+            "a:x:/1 b:y:/2+draining+held",
+            "a:x:/1 b:y:/2",
+        ),
+        (
+            "b:y:/1",
+            "a:x:/1 b:y:/1+draining+held",
+            "a:x:/1+draining b:y:/1",
+        ),
+        ("b:x:/2", "a:x:/1 b:x:/1+draining", "a:x:/2+draining b:x:/2"),
+    ] {
+        let mut world = World::default();
+        world.deploy("a:x:/1");
+        world.deploy(new);
+        assert_eq!(world.run("a:x:/1", rollback, &[]), expect);
+        assert_eq!(world.deploy(new), again);
+    }
+}
+
+#[test]
+fn only_a_return_to_an_older_replica_set_is_a_rollback() {
+    let set = |day: u8, revision: &str, history: Option<&str>| {
+        let mut annotations = json!({"deployment.kubernetes.io/revision": revision});
+        if let Some(history) = history {
+            annotations["deployment.kubernetes.io/revision-history"] = json!(history);
+        }
+        let created = format!("2026-01-0{day}T00:00:00Z");
+        let metadata =
+            json!({"uid": revision, "creationTimestamp": created, "annotations": annotations});
+        std::sync::Arc::new(k8s_openapi::api::apps::v1::ReplicaSet {
+            metadata: serde_json::from_value(metadata).unwrap(),
+            ..Default::default()
+        })
+    };
+    for (all, expect) in [
+        ([set(1, "2", None), set(1, "1", None)], false),
+        ([set(1, "1", None), set(2, "2", None)], true),
+        ([set(1, "3", Some("1")), set(2, "2", None)], true),
+        ([set(2, "4", Some("2")), set(1, "3", Some("1"))], false),
+    ] {
+        assert_eq!(is_restored(&all[0], &all), expect, "{all:?}");
+    }
+}
+
+#[test]
+fn a_draining_trigger_follows_the_path_of_its_successor_only() {
+    for (first, path) in [("a:x:/1", "/3"), ("a:x:/1 b:x:/2", "/1")] {
+        let mut world = World::default();
+        world.deploy(first);
+        world.deploy("b:x:/2");
+        assert_eq!(
+            world.deploy("b:x:/3"),
+            format!("a:x:{path}+draining b:x:/3")
+        );
+    }
+}
+
+#[test]
+fn a_limited_successor_waits_for_the_due_events_of_its_predecessors() {
+    let queue = |state: &str, backlog: u8| json!({"queue": {"state": state, "backlog": backlog, "delayed": 1}});
+    let mut world = World::default();
+    world.deploy("a:x:/:1");
+    world.0[0]["status"] = queue("Active", 1);
+    assert_eq!(world.deploy("b:x:/:1"), "a:x:/+draining b:x:/+waiting");
+    world.0[0]["status"] = queue("Draining", 2);
+    world.0[1]["status"] = queue("Paused", 2);
+    assert_eq!(world.deploy("c:x:/"), "a:x:/+draining b:x:/+draining c:x:/");
+    assert_eq!(
+        world.deploy("c:x:/:1"),
+        "a:x:/+draining b:x:/+draining+waiting c:x:/+waiting"
+    );
+    world.0[0]["status"] = queue("Draining", 1);
+    assert_eq!(
+        world.deploy("c:x:/:1"),
+        "a:x:/+draining b:x:/+draining c:x:/+waiting"
+    );
+    world.0.remove(1);
+    assert_eq!(world.deploy("c:x:/:1"), "a:x:/+draining c:x:/");
+}
+
+#[test]
+fn a_pause_outlasts_a_new_name_or_filter_until_it_is_ended() {
+    for (new, index, paused, resumed) in [
+        (
+            "b:x:/",
+            1,
+            "a:x:/+draining+paused b:x:/+paused",
+            "a:x:/+draining+paused b:x:/",
+        ),
+        (
+            "a:y:/",
+            0,
+            "a:y:/+paused a.next:y:/+draining+waiting",
+            "a:y:/ a.next:y:/+draining",
+        ),
+    ] {
+        let mut world = World::default();
+        world.deploy("a:x:/");
+        world.0[0]["metadata"]["annotations"][PAUSED] = json!("true");
+        assert_eq!(world.deploy(new), paused);
+        world.0[index]["metadata"]["annotations"][PAUSED] = json!("false");
+        assert_eq!(world.deploy(new), resumed);
+    }
 }
