@@ -18,7 +18,7 @@ use crate::{cluster, output, project};
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct DbArgs {
-    /// The namespace [default: that of the kubeconfig's context]
+    /// The namespace [default: that of the kubeconfig's context; for migrations, first that of euston.toml]
     #[arg(short, long, global = true)]
     namespace: Option<String>,
     #[command(subcommand)]
@@ -55,7 +55,7 @@ enum DbCommand {
     Import(Box<ImportArgs>),
     /// Return a database to an earlier time
     Restore(RestoreArgs),
-    /// Delete a database or blob store; it can be recovered for seven days
+    /// Delete a database or blob store; it can be recovered for seven days, if history is on and the servers have space
     Delete(DeleteArgs),
     /// Recover a deleted database or blob store
     Undelete(UndeleteArgs),

@@ -42,7 +42,7 @@ pub(super) struct UndeleteArgs {
     /// Recover it under another name
     #[arg(long = "as", value_name = "NEW")]
     target: Option<String>,
-    /// Delete the content that a new database of that name has; it can be recovered in turn
+    /// Delete the content that a new database of that name has; it can be recovered in turn unless its history is off
     #[arg(long)]
     replace: bool,
 }
@@ -122,6 +122,11 @@ impl UndeleteArgs {
             .recover(&name, self.id.as_deref(), &target, self.replace)
             .await;
         let found = found.with_context(|| format!("cannot recover the database {name}"))?;
+        if found.earlier_namespace {
+            eprintln!(
+                "warning: it is from an earlier namespace of this name; the users of the present one can now read it"
+            );
+        }
         match session.format {
             Format::Json => output::json(&json!({
                 "namespace": found.namespace, "name": target.name(), "source": found.name, "deletedAt": found.deleted_at, "bytes": found.bytes,

@@ -116,6 +116,12 @@ impl Session {
                 output::size(one.bytes),
                 format!("{:.0}", one.deleted_at),
                 format!("{:.0}", one.expires_at),
+                if one.earlier_namespace {
+                    "from an earlier namespace"
+                } else {
+                    ""
+                }
+                .to_owned(),
             ]
         };
         print(
@@ -127,6 +133,7 @@ impl Session {
                 "SIZE",
                 "DELETED",
                 "EXPIRES",
+                "NOTE",
             ],
             deleted.into_iter().map(row),
             all_namespaces,

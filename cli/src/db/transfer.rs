@@ -89,6 +89,11 @@ impl ImportArgs {
         }
         let checked = tokio::task::spawn_blocking(move || check(path, &directory)).await?;
         let (kind, path) = checked.with_context(|| format!("cannot use {origin}"))?;
+        anyhow::ensure!(
+            kind == Kind::SQLite || name.name() == self.name,
+            "that is the name of a SQLite database, not a blob store; the application's is {}.wasi.blobstore",
+            self.name
+        );
         let size = client::import(&session.client, name, (kind, &path), self.replace).await?;
         print(session.format, name, ("Imported", "from"), &origin, size)
     }
@@ -107,6 +112,10 @@ fn check(path: PathBuf, directory: &Path) -> anyhow::Result<(Kind, PathBuf)> {
     anyhow::ensure!(
         !euston_backup::archive::is_archive(&start),
         "it is a backup; use --from-backup"
+    );
+    anyhow::ensure!(
+        !start.starts_with(b"\x1f\x8b"),
+        "it is compressed; run gunzip on it first"
     );
     let is_tar = matches!(start.get(TAR_MAGIC), Some(b"ustar\0" | b"ustar "))
         && start.contains(&0)

@@ -115,12 +115,12 @@ fn scripts(args: &DeployArgs, inputs: &mut Vec<PathBuf>) -> anyhow::Result<Vec<S
     let mut scripts = Vec::new();
     if let Some(project) = &args.project {
         for (label, dir) in project.file.migrations.clone() {
-            let dir = project.directory.join(dir);
+            let folder = Folder::read(&project.directory.join(dir))?;
+            inputs.extend(folder.inputs.clone());
             scripts.push(Script {
                 label,
-                work: Work::Once(Folder::read(&dir)?),
+                work: Work::Once(folder),
             });
-            inputs.push(dir);
         }
     }
     for sql in &args.sqlite {

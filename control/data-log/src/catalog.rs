@@ -40,6 +40,12 @@ impl Retention {
             .unwrap_or(BUDGET_FACTOR * peak.max(SIZE_MIN.min(self.size_max)))
     }
 
+    /// Raises a budget that a user has set. The default one has room for several copies.
+    pub(crate) fn raised_by(mut self, bytes: u64) -> Self {
+        self.bytes = self.bytes.map(|set| set.saturating_add(bytes));
+        self
+    }
+
     /// Whether a segment of this size and this span of time takes no further point.
     pub(crate) fn is_full(self, (bytes, micros): (u64, u64), peak: u64) -> bool {
         bytes >= self.budget(peak) / SEGMENTS || micros >= self.micros() / SEGMENTS

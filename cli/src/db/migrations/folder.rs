@@ -46,6 +46,8 @@ pub(crate) struct Folder {
     /// In order.
     pub(super) migrations: Vec<Migration>,
     pub(crate) warnings: Vec<String>,
+    /// The files and directories whose change can change the result.
+    pub(crate) inputs: Vec<PathBuf>,
 }
 
 impl Folder {
@@ -82,12 +84,37 @@ impl Folder {
             .migrations
             .into_iter()
             .map(read)
-            .collect::<anyhow::Result<_>>()?;
+            .collect::<anyhow::Result<Vec<_>>>()?;
+        check_copies(&migrations)?;
+        // A subdirectory may still lack its file.
+        let entries = fs::read_dir(dir)?
+            .flatten()
+            .map(|entry| entry.path())
+            .filter(|path| path.is_dir());
+        let mut inputs = Vec::from_iter(entries.chain([dir.to_owned(), dir.join(JOURNAL)]));
+        inputs.extend(migrations.iter().map(|file| file.path.clone()));
         Ok(Self {
             migrations,
             warnings,
+            inputs,
         })
     }
+}
+
+/// Refuses the likes of `2_prices copy.sql`.
+fn check_copies(migrations: &[Migration]) -> anyhow::Result<()> {
+    for (first, second) in migrations.iter().zip(migrations.iter().skip(1)) {
+        let is_copy = first.checksum == second.checksum
+            && !first.script.is_empty
+            && second.name.starts_with(&format!("{} ", first.name));
+        ensure!(
+            !is_copy,
+            "{} is a copy of {}; delete it, or give it a new number",
+            second.path.display(),
+            first.name
+        );
+    }
+    Ok(())
 }
 
 /// The files in `dir` and in its subdirectories, apart from hidden ones.
@@ -126,4 +153,20 @@ fn journal(dir: &Path) -> anyhow::Result<Option<Vec<String>>> {
     Ok(Some(
         journal.entries.into_iter().map(|entry| entry.tag).collect(),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_file_is_an_input_and_a_copy_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let [file, copy] = ["1_a.sql", "1_a copy.sql"].map(|name| dir.path().join(name));
+        fs::write(&file, "SELECT 1").unwrap();
+        assert!(Folder::read(dir.path()).unwrap().inputs.contains(&file));
+        fs::copy(file, copy).unwrap();
+        let error = Folder::read(dir.path()).unwrap_err().to_string();
+        assert!(error.contains("is a copy of 1_a"), "{error}");
+    }
 }

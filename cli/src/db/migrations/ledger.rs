@@ -197,7 +197,12 @@ impl<'a> Ledger<'a> {
                 }
                 Plan::new(&folder.migrations, &self.records).pending()?;
                 warnings.extend(advice.map(str::to_owned));
-                return Err(error.context(format!("the migration {} failed", file.name)));
+                let outcome =
+                    match says(&error, "may still complete") || says(&error, "may or may not") {
+                        true => "was interrupted; running this command again is safe",
+                        false => "failed",
+                    };
+                return Err(error.context(format!("the migration {} {outcome}", file.name)));
             }
             let undo = match restore_to {
                 Some(time) => {

@@ -57,8 +57,15 @@ async fn attempt(
     };
     let nodes = candidates(&real_nodes(client).await?, owner.as_deref(), &users);
     let mut failure = "no node is ready".to_owned();
-    for (node, address) in nodes.into_iter().take(ATTEMPTS_MAX) {
-        service.grant(name, &node).await?;
+    for (node, address) in nodes.iter().take(ATTEMPTS_MAX) {
+        // After a restore, a new node may have the address of one that is not deleted yet.
+        for (node, _) in nodes
+            .iter()
+            .filter(|(_, other)| other == address)
+            .take(ATTEMPTS_MAX)
+        {
+            service.grant(name, node).await?;
+        }
         let body = Full::new(request.clone()).map_err(|never| match never {});
         let request = http::Request::post(format!("https://{address}{}", execute::path(name)))
             .header(CONTENT_TYPE, "application/json")

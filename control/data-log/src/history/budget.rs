@@ -13,13 +13,15 @@ use crate::catalog::Retention;
 use crate::decide::{Capacity, history, uploads};
 use crate::log::{self, blocking};
 use crate::records;
-use crate::records::history::{Head, Point, Segment};
+use crate::records::history::{Head, Point, SECOND, Segment};
 use crate::undo::{self, Interval, Piece};
 
 /// More segments are merged, because a restore opens them all.
 const SEGMENTS_MAX: usize = 64;
 /// Thinning stops adding segments after this many pieces, which bounds its memory.
 const PIECES_MAX: usize = 1 << 20;
+/// How long a migration, restore or import can be undone even if it is larger than the budget.
+const GRACE: u64 = 3600 * SECOND;
 
 /// The last of the segments that no time within the retention needs.
 pub(crate) fn expired<'a>(
@@ -42,6 +44,20 @@ pub(crate) fn expired<'a>(
 
 fn peak(item: &Item, head: &Head) -> u64 {
     item.history.peak().max(head.file_bytes)
+}
+
+/// Has room for one more copy of the database during [`GRACE`].
+pub(crate) fn with_grace(item: &Item, head: &Head, retention: Retention, now: u64) -> Retention {
+    let firsts = item.history.segments.iter().map(|segment| segment.first);
+    let marked_at = firsts
+        .filter(|point| point.is_marked)
+        .fold(head.marked_at, |last, point| last.max(point.until));
+    let peak = peak(item, head);
+    // A quarter more, for the headers and for other changes in the same segment.
+    match now < marked_at.saturating_add(GRACE) && retention.budget(peak) < peak + peak / 4 {
+        true => retention.raised_by(peak + peak / 4),
+        false => retention,
+    }
 }
 
 pub(crate) fn is_exceeded(item: &Item, head: &Head, retention: Retention) -> bool {

@@ -93,6 +93,13 @@ impl Service {
         Ok(())
     }
 
+    /// Checks that the namespace's quota has room to recover one as the new database `target`.
+    pub async fn check_quota(&self, which: &DeletedSummary, target: &Name) -> Result<(), Error> {
+        let mut capacity = self.capacity(&self.store().await?, target).await?;
+        capacity.disk_bytes = u64::MAX;
+        capacity.check(target, 0, which.size)
+    }
+
     /// Erases one.
     pub async fn purge(&self, which: &DeletedSummary) -> Result<(), Error> {
         let store = self.store().await?;

@@ -286,6 +286,7 @@ impl Service {
         };
         match (&database.history, retention) {
             (Some(head), Some(retention)) => {
+                let retention = budget::with_grace(item, head, retention, now);
                 if let Some(last) = budget::expired(segments, head, retention, now) {
                     trim(last.file.clone()).await?;
                 } else if item.can_truncate() {

@@ -210,3 +210,18 @@ async fn a_deleted_blob_store_changes_places_with_its_successor() {
         (2, 0)
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_marked_change_above_the_budget_can_be_undone_for_an_hour() {
+    let site = Site::with_history(89, 10 * PAGE as u64);
+    let ((server, mut owner), app) = (start(&site, 80).await, name("app"));
+    let (time, before) = (server.mark(&app).await, owner.content.clone());
+    owner
+        .write(&server, (PAGE, &vec![2; 79 * PAGE]), false)
+        .await
+        .unwrap();
+    maintain(&server, Duration::from_secs(3000)).await;
+    assert!(content_at(&server, &app, time).await == Some(before));
+    maintain(&server, Duration::from_secs(3700)).await;
+    assert!(content_at(&server, &app, time).await.is_none());
+}

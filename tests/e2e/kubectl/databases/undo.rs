@@ -56,11 +56,16 @@ fn a_team_undoes_a_dropped_table_and_a_deletion_but_not_those_of_an_earlier_name
     editor.fails("db execute shop -", READ, "no such table");
 
     session.prints(
+        "annotate database shop.default euston.dev/history=20d",
+        "annotate",
+    );
+    session.prints(
         "delete database shop.default",
         "in use by the application shop",
     );
     editor.fails("db execute shop - --create", READ, "no such table");
     run("undelete shop");
+    session.prints("get database shop.default -o yaml", "history: 20d");
     run(&format!("{restore} --yes"));
     assert_eq!(editor.query("shop", READ), 7);
     run("delete before --purge");
@@ -84,6 +89,7 @@ fn a_team_undoes_a_dropped_table_and_a_deletion_but_not_those_of_an_earlier_name
     editor.fails("db delete shop -n team --purge", "", "not found");
     session.prints("create clusterrolebinding promoted --clusterrole=cluster-admin --serviceaccount=default:editor", "created");
     can("-A list secrets");
+    assert_eq!(run("list -n team --deleted")[0]["earlierNamespace"], true);
     run("undelete shop -n team");
     assert_eq!(editor.query("shop -n team", READ), 7);
     session.prints(

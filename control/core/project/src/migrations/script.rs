@@ -74,9 +74,9 @@ fn is_begin_or_commit(statement: &Statement<'_>) -> bool {
         && statement.tokens[1..].iter().all(is_option)
 }
 
-/// Empties the lines from a "down" marker of dbmate, goose or sql-migrate to the next "up" marker. A bare `-- Down` counts after `-- Up`.
+/// Empties the lines from a "down" marker of dbmate, goose or sql-migrate to the next "up" marker. The lines `-- Down` and `-- Up` count too.
 fn without_down_section(text: &str) -> String {
-    let (mut result, mut is_up, mut start, mut has_up) = (String::new(), true, 0, false);
+    let (mut result, mut is_up, mut start) = (String::new(), true, 0);
     let mut append = |section: &str, is_up| match is_up {
         true => result += section,
         false => result.extend(section.matches('\n')),
@@ -90,15 +90,13 @@ fn without_down_section(text: &str) -> String {
             ["migrate:up", ..] | ["+goose" | "+migrate", "up", ..] => true,
             ["migrate:down", ..] | ["+goose" | "+migrate", "down", ..] => false,
             // At the start of a line, unlike the comment on a column.
-            [word @ ("up" | "down")]
-                if (offset == 0 || text[..offset].ends_with('\n')) && (has_up || word == "up") =>
-            {
+            [word @ ("up" | "down")] if offset == 0 || text[..offset].ends_with('\n') => {
                 word == "up"
             }
             _ => continue,
         };
         append(&text[start..offset], is_up);
-        (start, is_up, has_up) = (offset, begins_up, has_up || begins_up);
+        (start, is_up) = (offset, begins_up);
     }
     append(&text[start..], is_up);
     result
@@ -190,10 +188,7 @@ mod tests {
                 "-- +goose Down\nDROP TABLE a;\n-- +goose Up\nSELECT 1",
                 "\n\n-- +goose Up\nSELECT 1",
             ),
-            (
-                "-- Up\r\nSELECT 1;\r\n-- Down\r\nSELECT 2",
-                "-- Up\r\nSELECT 1",
-            ),
+            ("SELECT 1;\r\n-- Down\r\nSELECT 2", "SELECT 1"),
             (
                 "SELECT 1, -- up\n2, -- down\n3",
                 "SELECT 1, -- up\n2, -- down\n3",

@@ -22,7 +22,7 @@ use euston_management::{api_failure, failure, respond, stream_reply};
 use euston_shares::{Permit, Pool, Tenant};
 use http::{Method, StatusCode};
 use jiff::{SignedDuration, Timestamp};
-use kube::api::PostParams;
+use kube::api::{Patch, PatchParams, PostParams};
 use serde::Deserialize;
 
 use crate::catalog::{api_client, call, decode, namespace_uid};
@@ -146,7 +146,11 @@ fn timestamp(time: SystemTime) -> Timestamp {
     time.try_into().unwrap_or(Timestamp::MAX)
 }
 
-fn describe(one: &DeletedSummary) -> Deleted {
+fn is_of_earlier_namespace(api: &ApiServer, one: &DeletedSummary) -> bool {
+    namespace_uid(api, one.name.namespace()).as_ref() != Some(&one.origin.namespace_uid)
+}
+
+fn describe(api: &ApiServer, one: &DeletedSummary) -> Deleted {
     Deleted {
         namespace: one.name.namespace().to_owned(),
         name: one.name.name().to_owned(),
@@ -155,6 +159,7 @@ fn describe(one: &DeletedSummary) -> Deleted {
         bytes: one.size,
         deleted_at: timestamp(one.deleted_at),
         expires_at: timestamp(one.expires_at),
+        earlier_namespace: is_of_earlier_namespace(api, one),
     }
 }
 
@@ -204,10 +209,7 @@ impl Histories {
             .deleted(Some(caller.namespace()).filter(|name| !name.is_empty()))
             .await?;
         if !self.api.allows(caller.user(), everything) {
-            all.retain(|one| {
-                namespace_uid(&self.api, one.name.namespace()).as_ref()
-                    == Some(&one.origin.namespace_uid)
-            });
+            all.retain(|one| !is_of_earlier_namespace(&self.api, one));
         }
         Ok(all)
     }
@@ -220,7 +222,8 @@ impl Histories {
     ) -> Result<Vec<DeletedSummary>, Error> {
         let mut all = self.deleted(caller).await?;
         all.retain(|one| {
-            one.name.name() == caller.name() && id.is_none_or(|id| describe(one).id == id)
+            one.name.name() == caller.name()
+                && id.is_none_or(|id| describe(&self.api, one).id == id)
         });
         Ok(all)
     }
@@ -302,6 +305,25 @@ impl Histories {
         bail!(why)
     }
 
+    /// A running application creates its database again with the default retention, which would shorten the recovered history.
+    async fn restore_settings(&self, name: &Name, settings: Database) -> Result<(), Error> {
+        let (api, mut missing) = (
+            self.objects(name),
+            settings.metadata.annotations.unwrap_or_default(),
+        );
+        let present = call(api.get(name.name()))
+            .await?
+            .metadata
+            .annotations
+            .unwrap_or_default();
+        missing.retain(|key, _| !present.contains_key(key));
+        if !missing.is_empty() {
+            let patch = Patch::Merge(serde_json::json!({"metadata": {"annotations": missing}}));
+            call(api.patch(name.name(), &PatchParams::default(), &patch)).await?;
+        }
+        Ok(())
+    }
+
     async fn undelete(
         &self,
         caller: &Caller,
@@ -316,11 +338,12 @@ impl Histories {
             .into_iter()
             .find(|one| one.is_recoverable);
         let found = found.context("no such deleted database is kept; see `euston db list --deleted`. Only a cluster administrator can recover one from an earlier namespace of this name")?;
-        if !has_object {
-            let (mut object, settings) = (
-                Database::new(target, found.kind),
-                decode(&found.origin.settings).unwrap_or_default(),
-            );
+        let settings = decode(&found.origin.settings).unwrap_or_default();
+        if has_object {
+            self.restore_settings(target, settings).await?;
+        } else {
+            self.service.check_quota(&found, target).await?;
+            let mut object = Database::new(target, found.kind);
             (object.spec, object.metadata.annotations) = (
                 settings.spec.or(object.spec.take()),
                 settings.metadata.annotations,
@@ -345,7 +368,7 @@ impl Histories {
         }
         Box::pin(self.service.undelete(&found, target, options.replace)).await?;
         tracing::info!(database = %target, "recovered a deleted database");
-        Ok(describe(&found))
+        Ok(describe(&self.api, &found))
     }
 }
 
@@ -373,7 +396,7 @@ async fn overview(State(state): State<Histories>, caller: Caller) -> Response {
             deleted: deleted
                 .iter()
                 .filter(|one| one.is_recoverable)
-                .map(describe)
+                .map(|one| describe(&state.api, one))
                 .collect(),
         })
     };

@@ -37,6 +37,8 @@ pub struct Deleted {
     pub bytes: u64,
     pub deleted_at: Timestamp,
     pub expires_at: Timestamp,
+    /// Its namespace was deleted, and one of that name may now belong to another team.
+    pub earlier_namespace: bool,
 }
 
 #[derive(Serialize, Deserialize)]
