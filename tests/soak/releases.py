@@ -56,7 +56,9 @@ class Releases:
         self._cluster.euston("event", "pause", name, "-n", self._namespace)
         wait_for("backlog", lambda: None if any(one["name"] == name and one["backlog"] >= 10 for one in self._queues()) else self._status())
         yield
-        self._cluster.euston("event", "resume", name, "-n", self._namespace)
+        # A renamed subscription inherits the pause.
+        for paused in {name, *(one["name"] for one in self._queues() if one["state"] == "paused")}:
+            self._cluster.euston("event", "resume", paused, "-n", self._namespace)
 
     def _status(self) -> str:
         return self._cluster.euston("app", "status", NAME, "-n", self._namespace, "-o", "json")

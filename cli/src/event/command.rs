@@ -20,7 +20,7 @@ use super::backlog;
 use super::client::{self, Refused, Tail};
 use crate::global::Global;
 use crate::output::{Format, printable};
-use crate::{cluster, output, parse};
+use crate::{cluster, output, parse, project};
 
 /// How long `tail` tries to continue after its stream has ended.
 const RECONNECT_MAX: Duration = Duration::from_secs(60);
@@ -30,7 +30,7 @@ const CELL_CHARS_MAX: usize = 60;
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct EventArgs {
-    /// The namespace [default: that of the kubeconfig's context]
+    /// The namespace [default: that of the kubeconfig's context; for pause, resume and purge, first that of euston.toml]
     #[arg(short, long, global = true)]
     namespace: Option<String>,
     #[command(subcommand)]
@@ -146,8 +146,19 @@ fn subscription(text: &str) -> Result<(Kind, String), &'static str> {
 /// # Errors
 /// When the event is invalid, or the cluster refuses the request.
 pub(crate) async fn run(args: EventArgs, global: &Global) -> anyhow::Result<()> {
-    let (client, _) = cluster::connect(global).await?;
-    let namespace = (args.namespace).unwrap_or_else(|| client.default_namespace().to_owned());
+    // The other commands were released with the kubeconfig's namespace as their default.
+    let project = match args.command {
+        EventCommand::Pause(_) | EventCommand::Resume(_) | EventCommand::Purge(_) => {
+            project::current()?
+        }
+        _ => None,
+    };
+    let (namespace, context) = project.map_or((None, None), |one| (one.namespace, one.context));
+    let client = cluster::open(global, context.as_deref()).await?.client;
+    let namespace = args
+        .namespace
+        .or(namespace)
+        .unwrap_or_else(|| client.default_namespace().to_owned());
     let is_valid = dns1123_label(&namespace).is_empty();
     ensure!(is_valid, "{namespace:?} is not a valid name of a namespace");
     let key = |Target { of: (kind, name) }| SubscriptionKey {

@@ -360,6 +360,10 @@ impl<W> Engine<W> {
     fn set_timer(&mut self, id: Id, config: &Config) -> Option<()> {
         let (now, start) = (self.now, self.next_start(self.backlogs.get(&id)?, config));
         let backlog = self.backlogs.get_mut(&id)?;
+        // Lets a user end the wait that a subscriber has asked for.
+        if config.controls.is_paused {
+            backlog.pace.throttle = Default::default();
+        }
         let (events, dead_letters) = (&backlog.events, &backlog.dead_letters);
         let times = [
             start

@@ -320,6 +320,7 @@ impl<W> Engine<W> {
         let queues = backlog.delays.0.values_mut().chain([&mut backlog.events]);
         let count = queues.map(|queue| queue.discard()).sum();
         backlog.purges += 1;
+        backlog.pace.reset();
         backlog.for_sink.clear();
         backlog.last_error = None;
         self.cancel_appends(id);

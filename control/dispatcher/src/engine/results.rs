@@ -20,6 +20,8 @@ const SLOWING_REFUSALS_MAX: u32 = 3;
 const FOR_SINK_MAX: usize = TAKEN_MAX / 2;
 /// The pause of an event for which the dead letter sink had no room.
 const SINK_PAUSE: u64 = 2000;
+/// A `Retry-After` of this length shows in the status at once.
+const REPORTED_WAIT_MIN: u64 = 60_000;
 
 impl<W> Engine<W> {
     /// Takes the result of an [`super::Output::Deliver`], and its `Retry-After`.
@@ -136,7 +138,7 @@ impl<W> Engine<W> {
                 .events
                 .wait(flight.offset, flight.entry.stored_at.min(self.now));
             let in_flight = backlog.in_flight();
-            backlog.pace.window.on_shed(self.now, in_flight);
+            backlog.pace.on_shed(flight.start, self.now, in_flight);
         }
         // A subscriber that is busy with other deliveries is healthy.
         if backlog.flights == 0 {
@@ -160,7 +162,9 @@ impl<W> Engine<W> {
         if !is_repeated {
             throttle.on_refusal(flight.start, self.now, retry_after);
         }
-        if backlog.flights == 0 && (is_repeated || throttle.is_blocked(self.now)) {
+        if let Some(wait) = retry_after.filter(|wait| *wait >= REPORTED_WAIT_MIN) {
+            backlog.last_error = Some(format!("{cause} (Retry-After: {} s)", wait / 1000));
+        } else if backlog.flights == 0 && (is_repeated || throttle.is_blocked(self.now)) {
             backlog.last_error = Some(cause.to_string());
         }
         backlog.counts.postponed += 1;

@@ -67,6 +67,12 @@ impl Pace {
         }
     }
 
+    /// A delivery that no handler has seen does not count towards the rate limit.
+    pub(crate) fn on_shed(&mut self, start: Start, now: u64, in_flight: usize) {
+        self.spacing.cancel(start.at);
+        self.window.on_shed(now, in_flight);
+    }
+
     /// Forgets what it has measured.
     pub(crate) fn reset(&mut self) {
         (self.window, self.throttle) = Default::default();

@@ -33,6 +33,13 @@ impl Spacing {
         (self.last + interval).ceil() as u64
     }
 
+    /// Takes back a start, unless another has followed it.
+    pub(super) fn cancel(&mut self, at: u64) {
+        if self.last <= at as f64 {
+            self.last = f64::MIN;
+        }
+    }
+
     pub(super) fn start(&mut self, now: u64, interval: f64) {
         let (now, due) = (now as f64, self.last + interval);
         self.last = if now - due > TIMER_SLACK { now } else { due };

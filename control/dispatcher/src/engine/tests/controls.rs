@@ -2,10 +2,12 @@
 
 use euston_events::Event;
 use euston_events::config::Phase;
+use euston_events::link::Delivered;
 
 use super::waiting::delayed;
 use super::*;
 use crate::engine::loops::REPLIES_MAX;
+use crate::engine::world::LINK;
 
 #[test]
 fn a_purge_deletes_events_in_every_state_but_no_dead_letter() {
@@ -112,4 +114,67 @@ fn before_a_stop_only_short_deliveries_start() {
         world.publish(event(3, type_, 1)).unwrap();
     }
     assert!(world.deliveries.len() == 1 && !world.engine.has_long_flights());
+}
+
+#[test]
+fn a_long_retry_after_is_reported_and_ends_with_a_pause_or_a_purge() {
+    for is_purge in [false, true] {
+        let mut world = World::new(u64::MAX, vec![("a", any())]);
+        for n in 0..2 {
+            world.publish(event(n, "t", 1)).unwrap();
+            let id = world.deliveries.remove(0).id;
+            world.engine.delivered(
+                LINK,
+                Delivered {
+                    id,
+                    status: 429,
+                    ..Default::default()
+                },
+                Some(3_600_000),
+            );
+            world.wait(3 * SECOND);
+        }
+        assert!(
+            world
+                .status("a")
+                .last_error
+                .unwrap()
+                .contains("Retry-After: 3600 s")
+        );
+        world.publish(event(2, "t", 1)).unwrap();
+        assert!(world.deliveries.is_empty());
+        if is_purge {
+            world.engine.purge(&key("a"), 0);
+            world.result().unwrap();
+        } else {
+            world.control("a", |controls| controls.is_paused = true);
+            world.control("a", |controls| controls.is_paused = false);
+        }
+        world.publish(event(3, "t", 1)).unwrap();
+        assert_eq!(number(&world.deliveries.last().unwrap().event), 3);
+    }
+}
+
+#[test]
+fn an_attempt_without_a_pod_does_not_count_towards_the_rate_limit() {
+    let mut world = World::new(u64::MAX, vec![("a", any())]);
+    world.control("a", |controls| controls.interval = Some(600 * SECOND));
+    world.wait(600 * SECOND);
+    for n in 0..2 {
+        world.publish(event(n, "t", 1)).unwrap();
+    }
+    let id = world.deliveries.remove(0).id;
+    world.engine.delivered(
+        LINK,
+        Delivered {
+            id,
+            is_postponed: true,
+            ..Default::default()
+        },
+        None,
+    );
+    for expected in [1, 0] {
+        world.wait(10 * SECOND);
+        assert_eq!(world.respond_to_all(200).len(), expected);
+    }
 }
