@@ -355,12 +355,12 @@ step("Triggers and PingSources show their backlogs, and the map shows the Broker
   const subscriber = (uri) => ({ ref: { apiVersion: "v1", kind: "Service", name: "hello" }, uri });
   await eventing("Broker", "default", {});
   await eventing("Trigger", "rejected", { broker: "default", subscriber: subscriber("/status/400") });
-  await eventing("Trigger", "stuck", { broker: "default", subscriber: subscriber("/status/429"), delivery: { retry: 100 } });
+  await eventing("Trigger", "stuck", { broker: "default", subscriber: subscriber("/status/409"), delivery: { retry: 100 } });
   await eventing("Trigger", "orphan", { broker: "absent", subscriber: subscriber("/") });
   const sink = { ref: { apiVersion: "eventing.knative.dev/v1", kind: "Broker", name: "default" } };
   await create("sources.knative.dev", "PingSource", "tick", { schedule: "* * * * * *", sink });
   await row("Triggers", /^rejecteddefaultdefaultDead letters/).waitFor();
-  await row("Triggers", /^stuckdefaultdefaultDelivering.*429.*\ds[1-9]/s).waitFor();
+  await row("Triggers", /^stuckdefaultdefaultDelivering.*409.*\ds[1-9]/s).waitFor();
   await row("Triggers", /^orphandefaultabsentBrokerDoesNotExist/).waitFor();
   await row("PingSources", /^tickdefault\* \*.*Ready/).waitFor();
   await screenshot("triggers");
