@@ -143,6 +143,6 @@ async fn a_backup_with_a_lost_database_fails_but_restores_and_displaces_no_compl
         error.contains(lost).then_some(()).ok_or(error)
     })
     .await;
-    site.ask("s2", &["db", "delete", "big"]);
+    site.ask("s2", &["db", "delete", "big", "--purge"]);
     site.ask("s2", &["backup", "save", &path("complete.tar")]);
 }
