@@ -1,12 +1,27 @@
-//! Printing: tables, JSON, sizes, errors.
+//! Printing: tables, JSON, sizes, errors, prompts.
 
-use std::io::Write;
+use std::io::{BufRead, IsTerminal, Read, Write};
 
 pub(crate) use euston_machine::describe::{sentence, size};
 use serde::Serialize;
 
 /// A wider cell shifts the rest of its own row, instead of padding every other row.
 const COLUMN_WIDTH_MAX: usize = 256;
+const ANSWER_BYTES_MAX: u64 = 64;
+
+/// Asks a question on the terminal. `None` if standard input is not one.
+pub(crate) fn confirm(question: &str) -> std::io::Result<Option<bool>> {
+    let (stdin, mut answer) = (std::io::stdin(), String::new());
+    if !stdin.is_terminal() {
+        return Ok(None);
+    }
+    eprint!("{question} [y/N] ");
+    stdin.lock().take(ANSWER_BYTES_MAX).read_line(&mut answer)?;
+    Ok(Some(matches!(
+        answer.trim().to_lowercase().as_str(),
+        "y" | "yes"
+    )))
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {

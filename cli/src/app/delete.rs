@@ -1,7 +1,6 @@
 //! `euston app delete`
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, IsTerminal, Read};
 
 use anyhow::{Context, ensure};
 use euston_api::keyvalue;
@@ -37,7 +36,6 @@ const RELATED: [&str; 8] = [
 const GENERATED: usize = 5;
 /// The tag that `euston deploy` gives the latest image.
 const TAG: &str = "deploy";
-const ANSWER_BYTES_MAX: u64 = 64;
 
 #[derive(Debug, Default)]
 struct Plan {
@@ -232,15 +230,8 @@ pub(super) async fn run(session: &Session, args: &DeleteArgs) -> anyhow::Result<
 }
 
 fn confirm(id: &str) -> anyhow::Result<()> {
-    let stdin = std::io::stdin();
-    ensure!(
-        stdin.is_terminal(),
-        "nothing was deleted; confirm with --yes"
-    );
-    eprint!("Delete {id}? [y/N] ");
-    let mut answer = String::new();
-    stdin.lock().take(ANSWER_BYTES_MAX).read_line(&mut answer)?;
-    let is_confirmed = matches!(answer.trim().to_lowercase().as_str(), "y" | "yes");
+    let is_confirmed = output::confirm(&format!("Delete {id}?"))?;
+    let is_confirmed = is_confirmed.context("nothing was deleted; confirm with --yes")?;
     ensure!(is_confirmed, "nothing was deleted");
     Ok(())
 }

@@ -1,7 +1,5 @@
 //! `euston db restore`.
 
-use std::io::{BufRead, IsTerminal, Read};
-
 use anyhow::{Context, ensure};
 use clap::Args;
 use euston_data::Name;
@@ -85,18 +83,11 @@ fn warn_if_coarser(found: &Restored) {
 }
 
 fn confirm(name: &Name, time: Timestamp) -> anyhow::Result<()> {
-    let stdin = std::io::stdin();
-    ensure!(
-        stdin.is_terminal(),
-        "this would take back all changes after {time}; confirm with --yes, or use --as for a copy"
-    );
-    eprint!("Take back all changes to {name} after {time}? [y/N] ");
-    let mut answer = String::new();
-    stdin.lock().take(100).read_line(&mut answer)?;
-    ensure!(
-        matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"),
-        "nothing was changed"
-    );
+    let is_confirmed = output::confirm(&format!("Take back all changes to {name} after {time}?"))?;
+    let is_confirmed = is_confirmed.with_context(|| {
+        format!("this would take back all changes after {time}; confirm with --yes, or use --as for a copy")
+    })?;
+    ensure!(is_confirmed, "nothing was changed");
     Ok(())
 }
 
