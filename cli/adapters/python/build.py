@@ -1,0 +1,11 @@
+"""Builds the project in the working directory into .euston/build. Usage: build.py FILE[:ATTRIBUTE]"""
+
+import sys
+
+if sys.version_info < (3, 9):  # noqa: UP036
+    sys.exit("error: the build needs Python 3.9 or later as `python3`")
+sys.dont_write_bytecode = True
+
+from euston_build.main import main  # noqa: E402
+
+sys.exit(main(sys.argv[1:]))

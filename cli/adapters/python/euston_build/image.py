@@ -1,0 +1,124 @@
+"""Assembles .euston/build.
+
+    app.wasm        the interpreter, with a snapshot of the imported application
+    files/0         the project
+    shared/1        the packages
+    shared/2        the adapter
+    shared/python   the standard library
+
+componentize-py chooses these names, and the snapshot refers to them.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import shutil
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from . import packages
+from .component import componentize, copy_library
+from .project import Entry, Listing, list_files
+from .requirements import Package, read_toml, resolve
+from .system import ADAPTER, cache, link_tree, publish, remove, say, temporary_directory, warn
+from .toolchain import SPIN_SDK, Toolchain
+
+BUILD = Path(".euston", "build")
+STATE = Path(".euston", "python-state")
+
+
+def build(toolchain: Toolchain, entry: Entry) -> None:
+    STATE.mkdir(parents=True, exist_ok=True)
+    settings = read_toml(Path("euston.toml"))
+    listing = list_files(Path(), settings.get("env-files", []))
+    added = settings.get("files", {})
+    for path, reason in listing.withheld:
+        if f"/0/{path}" not in added:
+            warn(f'{path} is not in the image, because {reason}. To add it, write "/0/{path}" = "{path}" under [files]')
+
+    resolved = resolve(toolchain, STATE)
+    sdk = next((package for package in resolved if package.name == "spin-sdk"), None)
+    if sdk and sdk.version != SPIN_SDK:
+        warn(f"the image has spin-sdk {SPIN_SDK} instead of {sdk.version}, because the adapter is built on it")
+    wanted = [one for one in resolved if one is not sdk and packages.local_directory(one, STATE) != Path.cwd()]
+    library, entries = prepare(toolchain, wanted)
+
+    variables = sorted(filter(None, os.environ.get("EUSTON_VARIABLES", "").split(",")))
+    task = {"entry": asdict(entry), "variables": variables, "added_files": sorted(added), "spin_sdk": bool(sdk)}
+    digest = fingerprint([task, [str(path) for path in (library, *entries, *listing.directories)]], listing)
+    stamp = STATE / "build.json"
+    previous = json.loads(stamp.read_text()) if stamp.is_file() else {}
+    if previous.get("digest") == digest and (BUILD / "app.wasm").is_file():
+        warnings = previous["warnings"]
+    else:
+        stamp.unlink(missing_ok=True)
+        remove(BUILD)
+        link_tree(library, BUILD / "shared" / "python")
+        for directory in entries:
+            link_tree(directory, BUILD / "shared" / "1")
+        copy_library(BUILD / "shared" / "2")
+        warnings = snapshot(toolchain, task, listing)
+        stamp.write_text(json.dumps({"digest": digest, "warnings": warnings}))
+    for warning in warnings:
+        warn(warning)
+
+
+def fingerprint(inputs: object, listing: Listing) -> str:
+    digest = hashlib.sha256(json.dumps(inputs).encode())
+    for path in [*listing.files, ADAPTER / "world.wit", *sorted(ADAPTER.glob("euston*/**/*.py"))]:
+        digest.update(os.fsencode(path) + b"\0" + hashlib.sha256(path.read_bytes()).digest())
+    return digest.hexdigest()
+
+
+def prepare(toolchain: Toolchain, wanted: list[Package]) -> tuple[Path, list[Path]]:
+    """Returns the cache's entries for the standard library and the packages.
+
+    They include bytecode, since each sandbox would otherwise compile what it imports late.
+    """
+    library = cache() / f"library-{toolchain.id}"
+    entries = [packages.cache_entry(toolchain, package, STATE) for package in wanted]
+    missing = [(package, entry) for package, entry in zip(wanted, entries) if not entry.is_dir()]
+    if missing or not library.is_dir():
+        with temporary_directory() as name:
+            work = Path(name)
+            empty, new, adapter = work / "empty", work / "new", work / "adapter"
+            empty.mkdir()
+            new.mkdir()
+            copy_library(adapter)
+            if missing:
+                say(f"Installing {', '.join(package.name for package, _ in missing)}")
+            packages.fetch_all(toolchain, [(package, new / entry.name) for package, entry in missing], STATE)
+            task = {"precompile": True, "library": None if library.is_dir() else library.name}
+            componentize(toolchain, (empty, new, adapter), task, work / "unused.wasm")
+            for entry in [entry for _, entry in missing] + ([library] if task["library"] else []):
+                publish(new / entry.name, entry)
+    return library, entries
+
+
+def snapshot(toolchain: Toolchain, task: dict[str, Any], listing: Listing) -> list[str]:
+    """Writes app.wasm and the project's files, and returns the warnings."""
+    mounts = (BUILD / "files" / "0", BUILD / "shared" / "1", BUILD / "shared" / "2")
+
+    def run(extra: dict[str, Any]) -> dict[str, Any]:
+        copy_project(listing, mounts[0])
+        return componentize(toolchain, mounts, {**task, **extra}, BUILD / "app.wasm")
+
+    say("Importing the application")
+    report = run({})
+    warnings: list[str] = report["warnings"]
+    if not report.get("done"):
+        say("Importing only its packages")
+        warnings += run({"preload": report["preload"]})["warnings"]
+    (BUILD / "files" / "tmp").mkdir(exist_ok=True)
+    return warnings
+
+
+def copy_project(listing: Listing, target: Path) -> None:
+    remove(target)
+    for directory in [Path(), *listing.directories]:
+        (target / directory).mkdir(parents=True)
+    for path in listing.files:
+        shutil.copy2(path, target / path)

@@ -1,0 +1,124 @@
+"""Fetches packages, and reduces them to what runs on WASI."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from . import pydantic_core
+from .requirements import Package
+from .system import BuildError, cache, failure, remove
+from .toolchain import PYTHON, Toolchain
+
+# Packages that fall back to Python code when their extension is missing.
+OPTIONAL_EXTENSIONS = set(
+    """
+    aiohttp charset-normalizer frozenlist lazy-object-proxy markupsafe msgpack multidict peewee propcache
+    protobuf pyrsistent pyyaml simplejson sqlalchemy tornado websockets wrapt yarl zope-interface
+    """.split()
+)
+EXTENSION = re.compile(r".*\.(so(\.[\d.]+)?|pyd|dylib)")
+# Sources of extensions and translations, and type stubs.
+UNUSED = {".c", ".cpp", ".h", ".pxd", ".pyx", ".pyi", ".po"}
+# An old release has wheels only for old versions of Python. Their Python code is the same.
+WHEEL_VERSIONS = [PYTHON, "3.12", "3.10", "3.8"]
+DOWNLOADS_AT_ONCE = 4
+
+
+def cache_entry(toolchain: Toolchain, package: Package, state: Path) -> Path:
+    """Where the package is kept with its bytecode. The name changes with its content."""
+    source = json.dumps([toolchain.id, package.entry.get("sdist"), wheel_hashes(package)], default=str)
+    source += json.dumps([package.entry.get("vcs"), package.entry.get("archive")], default=str)
+    if directory := local_directory(package, state):
+        files = sorted(path for path in directory.rglob("*") if path.is_file() and not is_generated(path, directory))
+        source += repr([(str(path), path.stat().st_mtime_ns) for path in files])
+    return cache() / "packages" / f"{package.name}-{package.version}-{hashlib.sha256(source.encode()).hexdigest()[:12]}"
+
+
+def wheel_hashes(package: Package) -> list[object]:
+    return [wheel.get("hashes") for wheel in package.entry.get("wheels", [])]
+
+
+def is_generated(path: Path, root: Path) -> bool:
+    parts = path.relative_to(root).parts
+    return any(part.startswith(".") or part in ("build", "__pycache__") or part.endswith(".egg-info") for part in parts)
+
+
+def local_directory(package: Package, state: Path) -> Path | None:
+    directory = package.entry.get("directory")
+    return (state / directory["path"]).resolve() if directory else None
+
+
+def fetch_all(toolchain: Toolchain, targets: list[tuple[Package, Path]], state: Path) -> None:
+    """Installs each package into its directory. Fails with the names of all that cannot work."""
+    with ThreadPoolExecutor(DOWNLOADS_AT_ONCE) as pool:
+        list(pool.map(lambda pair: fetch(toolchain, *pair, state), targets))
+    native = [package for package, target in targets if not reduce(package, target)]
+    names = [f"{package.name} {package.version}" for package in native if package.name != "pydantic-core"]
+    if names:
+        raise BuildError(
+            f"native code that is not built for WebAssembly cannot run: {', '.join(names)}\n"
+            "  Replace each package (or the one that requires it) with one in pure Python. If the application runs\n"
+            '  without it, remove its requirement or end that with: ; sys_platform != "wasi"'
+        )
+    for package, target in targets:
+        if package.name == "pydantic-core":
+            pydantic_core.add_extension(package, target)
+
+
+def fetch(toolchain: Toolchain, package: Package, target: Path, state: Path) -> None:
+    install: list[str | Path] = ["install", "--no-deps", "--link-mode", "copy", "--target", target]
+    source = direct_source(package, state)
+    if source is None:
+        source = f"{package.name}=={package.version}"
+        linux = ["--only-binary", ":all:", "--python-platform", "x86_64-manylinux_2_39"]
+        for version in WHEEL_VERSIONS:
+            if toolchain.uv([*install, source, *linux, "--python-version", version]).returncode == 0:
+                return
+        if "sdist" in package.entry:
+            source = location(package.entry["sdist"], state)
+    elif source.endswith(".whl"):
+        install += ["--python-version", PYTHON]
+    result = toolchain.uv([*install, f"{package.name} @ {source}" if "://" in source else source])
+    if result.returncode != 0:
+        raise failure(f"cannot install {package.name} {package.version}; if it has native code, it cannot run", result)
+
+
+def direct_source(package: Package, state: Path) -> str | None:
+    """The URL of a pure wheel, or of a package that is not from an index."""
+    entry = package.entry
+    if directory := local_directory(package, state):
+        return directory.as_uri()
+    if vcs := entry.get("vcs"):
+        inner = f"#subdirectory={vcs['subdirectory']}" if "subdirectory" in vcs else ""
+        return f"{vcs['type']}+{vcs['url']}@{vcs['commit-id']}{inner}"
+    if archive := entry.get("archive"):
+        return location(archive, state)
+    wheels = (location(wheel, state) for wheel in entry.get("wheels", []))
+    return next((url for url in wheels if url.endswith("-none-any.whl")), None)
+
+
+def location(file: dict[str, str], state: Path) -> str:
+    return file.get("url") or (state / file["path"]).resolve().as_uri()
+
+
+def reduce(package: Package, root: Path) -> bool:
+    """Deletes native code and unused files. Returns whether the package works without them."""
+    for name in ("bin", "include", "share", ".lock"):
+        remove(root / name)
+    files = [path for path in root.rglob("*") if path.is_file()]
+    extensions = [path for path in files if EXTENSION.fullmatch(path.name)]
+    is_pure = any(wheel.get("url", "").endswith("-none-any.whl") for wheel in package.entry.get("wheels", []))
+    works = is_pure or package.name in OPTIONAL_EXTENSIONS or all(map(is_optional, extensions))
+    for path in {*extensions, *(path for path in files if path.suffix in UNUSED)}:
+        path.unlink()
+    return works
+
+
+def is_optional(extension: Path) -> bool:
+    """Whether an extension is by its name an accelerator, or was compiled from a Python file beside it."""
+    module = extension.name.partition(".")[0]
+    return "speedups" in module or module.endswith("__mypyc") or extension.with_name(f"{module}.py").is_file()

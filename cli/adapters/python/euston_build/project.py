@@ -1,0 +1,91 @@
+"""The project's entry point, and the files of it that go into the image."""
+
+from __future__ import annotations
+
+import os
+import re
+from dataclasses import dataclass, field
+from pathlib import Path, PurePosixPath
+
+from .system import BuildError
+
+JUNK_DIRECTORIES = {"__pycache__", "node_modules"}
+# Files that mark a virtual environment, or the output of another tool.
+JUNK_MARKERS = {"pyvenv.cfg", "conda-meta", "CACHEDIR.TAG"}
+JUNK_SUFFIXES = (".pyc", ".env", "-journal", "-wal", "-shm")
+SQLITE_HEADER = b"SQLite format 3\0"
+PRIVATE_KEY = re.compile(rb"\s*-----BEGIN [A-Z ]*PRIVATE KEY-----")
+
+
+@dataclass(frozen=True)
+class Entry:
+    module: str
+    # An attribute or a call. Empty for the usual names.
+    attribute: str
+    # The directories, relative to the project, from which the module is imported and in which it is.
+    root: str
+    directory: str
+
+
+def parse_entry(text: str, project: Path) -> Entry:
+    name, _, attribute = text.partition(":")
+    file = PurePosixPath(os.path.normpath(name))
+    if file.is_absolute() or ".." in file.parts or file.suffix != ".py" or not (project / file).is_file():
+        raise BuildError(f"the entry {text!r} names no Python file of the project; write FILE:ATTRIBUTE, such as src/app.py:app")
+    root = file.parent
+    source = (project / file).read_text(encoding="utf-8", errors="replace")
+    # A package needs no __init__.py, so the file's imports also tell where its name begins.
+    for directory in list(file.parents)[:-1]:
+        dots = len(file.parts) - len(directory.parts)
+        is_imported = re.search(rf"^\s*(from\s+\.{{{dots}}}|(from|import)\s+{re.escape(directory.name)}\.)", source, re.MULTILINE)
+        has_init = directory == root and (project / directory / "__init__.py").is_file()
+        if (is_imported or has_init) and not (project / directory / directory.name).is_dir():
+            root = directory.parent
+        elif has_init and file.stem == "__init__":
+            root = directory.parent
+    parts = file.relative_to(root).with_suffix("").parts
+    module = ".".join(parts[:-1] if parts[-1] == "__init__" and len(parts) > 1 else parts)
+    return Entry(module, attribute.strip(), str(root), str(file.parent))
+
+
+@dataclass
+class Listing:
+    files: list[Path] = field(default_factory=list)
+    directories: list[Path] = field(default_factory=list)
+    # What the application may miss: relative paths, and why each is left out.
+    withheld: list[tuple[Path, str]] = field(default_factory=list)
+
+
+def list_files(project: Path, env_files: list[str]) -> Listing:
+    listing = Listing()
+    project = project.resolve()
+    secret = {(project / name).resolve() for name in env_files}
+
+    def visit(directory: Path, ancestors: set[Path]) -> None:
+        for path in sorted(directory.iterdir()):
+            relative, real = path.relative_to(project), path.resolve()
+            if path.name.startswith(".") or real in secret or real in ancestors:
+                continue
+            if path.is_dir() and (path.name in JUNK_DIRECTORIES or any((path / name).exists() for name in JUNK_MARKERS)):
+                continue
+            if not real.is_relative_to(project) or any(part.startswith(".") for part in real.relative_to(project).parts):
+                listing.withheld.append((relative, "it links to a hidden file, or out of the project"))
+            elif path.is_dir():
+                listing.directories.append(relative)
+                visit(path, {*ancestors, real})
+            elif path.is_file() and not path.name.endswith(JUNK_SUFFIXES):
+                if reason := reason_to_withhold(path):
+                    listing.withheld.append((relative, reason))
+                else:
+                    listing.files.append(relative)
+
+    visit(project, {project})
+    return listing
+
+
+def reason_to_withhold(path: Path) -> str | None:
+    with path.open("rb") as file:
+        start = file.read(100)
+    if start.startswith(SQLITE_HEADER):
+        return "it is a local database"
+    return "it is a private key" if PRIVATE_KEY.match(start) else None

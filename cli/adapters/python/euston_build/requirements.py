@@ -1,0 +1,158 @@
+"""Resolves the project's dependencies for CPython on WASI, whatever the host runs."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import tomli
+from packaging.markers import Marker
+from packaging.utils import canonicalize_name
+from packaging.version import Version
+
+from .system import BuildError, failure, say, warn
+from .toolchain import PYTHON, Toolchain
+
+# Servers, their accelerators and development tools. Most are native, and a sandbox has no use for any.
+LEFT_OUT = """
+    gunicorn uwsgi granian mod-wsgi gevent eventlet uvloop httptools watchfiles watchdog setproctitle greenlet
+    fastapi-cli fastapi-cloud-cli fastar rignore
+    ruff mypy librt black coverage pytest pytest-cov debugpy pre-commit uv
+""".split()
+
+MARKERS = {
+    "implementation_name": "cpython",
+    "implementation_version": f"{PYTHON}.0",
+    "os_name": "posix",
+    "platform_machine": "wasm32",
+    "platform_python_implementation": "CPython",
+    "platform_release": "0.0.0",
+    "platform_system": "wasi",
+    "platform_version": "0.0.0",
+    "python_full_version": f"{PYTHON}.0",
+    "python_version": PYTHON,
+    "sys_platform": "wasi",
+}
+
+# The first release whose core compiles for this version of Python.
+PYDANTIC_MIN = "2.12"
+
+
+@dataclass(frozen=True)
+class Package:
+    name: str
+    version: str
+    # Its entry in pylock.toml (PEP 751).
+    entry: dict[str, Any]
+
+
+def read_toml(path: Path) -> dict[str, Any]:
+    if not path.is_file():
+        return {}
+    try:
+        return tomli.loads(path.read_text(encoding="utf-8"))
+    except ValueError as error:
+        raise BuildError(f"cannot read {path}: {error}") from None
+
+
+def resolve(toolchain: Toolchain, state: Path) -> list[Package]:
+    """Keeps the versions of the previous build for as long as the requirements allow them."""
+    own, pins = ["tzdata"], []
+    files = []
+    pyproject = read_toml(Path("pyproject.toml"))
+    if Path("requirements.txt").is_file():
+        files = [Path("requirements.txt")]
+    else:
+        pins = locked_versions([read_toml(Path(name)) for name in ("uv.lock", "poetry.lock")])
+        if "dependencies" in {*pyproject.get("project", ()), *pyproject.get("project", {}).get("dynamic", ())}:
+            files = [Path("pyproject.toml")]
+        else:
+            own += poetry_requirements(pyproject.get("tool", {}).get("poetry", {}).get("dependencies", {}))
+
+    packages = compile_lock(toolchain, state / "pylock.toml", files, own, pins)
+    pydantic = packages.get("pydantic")
+    if pydantic and "pydantic-core" in packages and Version(pydantic.version) < Version(PYDANTIC_MIN):
+        packages.update(compile_lock(toolchain, state / "pylock.pydantic.toml", [], [f"pydantic~={PYDANTIC_MIN}"], []))
+        warn(
+            f"pydantic {pydantic.version} does not run on Python {PYTHON}, so the image has "
+            f"{packages['pydantic'].version} and its dependencies; require pydantic>={PYDANTIC_MIN}"
+        )
+    return list(packages.values())
+
+
+def compile_lock(toolchain: Toolchain, lock: Path, files: list[Path], own: list[str], pins: list[str]) -> dict[str, Package]:
+    texts = [path.read_bytes().hex() for file in files for path in with_included(file, set())]
+    digest = hashlib.sha256(json.dumps([toolchain.id, texts, own, pins, LEFT_OUT]).encode()).hexdigest()
+    stamp = lock.with_suffix(".sha256")
+    if not (lock.is_file() and stamp.is_file() and stamp.read_text() == digest):
+        say("Resolving the dependencies")
+        stamp.unlink(missing_ok=True)
+        command: list[str | Path] = ["compile", *files]
+        for option, lines in (("--excludes", LEFT_OUT), ("--constraints", pins), ("", own)):
+            path = lock.with_name(f"{option.strip('-') or 'added'}.txt")
+            path.write_text("".join(f"{line}\n" for line in lines))
+            command += [option, path] if option else [path]
+        # uv knows no WASI. It resolves for all platforms, and `select` evaluates the markers.
+        result = toolchain.uv([*command, "--universal", "--python-version", PYTHON, "--output-file", lock])
+        if result.returncode != 0:
+            raise failure(f"cannot resolve the dependencies for Python {PYTHON}", result)
+        stamp.write_text(digest)
+    return select(read_toml(lock))
+
+
+def with_included(file: Path, seen: set[Path]) -> list[Path]:
+    """A requirements file, and those that it names with -r or -c."""
+    if not file.is_file() or file.resolve() in seen:
+        return []
+    seen.add(file.resolve())
+    # Without NUL bytes, the options of a file in UTF-16 match too.
+    text = file.read_bytes().replace(b"\0", b"").decode(errors="ignore")
+    names = re.findall(r"^\s*(?:--requirement|--constraint|-r|-c)[\s=]*(\S+)", text, re.MULTILINE)
+    return [file, *(path for name in names for path in with_included(file.parent / name, seen))]
+
+
+def select(lock: dict[str, Any]) -> dict[str, Package]:
+    """The packages of a lock file that apply to WASI."""
+    entries = [one for one in lock.get("packages", []) if "marker" not in one or Marker(one["marker"]).evaluate(MARKERS)]
+    packages = [Package(canonicalize_name(one["name"]), one.get("version", ""), one) for one in entries]
+    return {package.name: package for package in packages}
+
+
+def locked_versions(locks: list[dict[str, Any]]) -> list[str]:
+    """Constraints from the lock files of uv and Poetry. A package with several versions gets none."""
+    versions: dict[str, set[str]] = {}
+    for entry in (entry for lock in locks for entry in lock.get("package", [])):
+        if "version" in entry:
+            versions.setdefault(entry["name"], set()).add(entry["version"])
+    return [f"{name}=={found.pop()}" for name, found in sorted(versions.items()) if len(found) == 1]
+
+
+def poetry_requirements(table: dict[str, Any]) -> list[str]:
+    """Translates [tool.poetry.dependencies]."""
+    lines = []
+    for name, value in table.items():
+        options = {"version": value} if isinstance(value, str) else value
+        if not isinstance(options, dict) or "version" not in options:
+            raise BuildError(f"pyproject.toml: {name} has no single version; export a requirements.txt with Poetry")
+        if name != "python" and not options.get("optional"):
+            extras = f"[{','.join(options['extras'])}]" if options.get("extras") else ""
+            marker = f"; {options['markers']}" if "markers" in options else ""
+            specifiers = ",".join(poetry_specifier(part.strip()) for part in options["version"].split(","))
+            lines.append(f"{name}{extras}{specifiers}{marker}")
+    return lines
+
+
+def poetry_specifier(text: str) -> str:
+    if text == "*":
+        return ""
+    found = re.fullmatch(r"([\^~])\s*((\d+(?:\.\d+)*).*)", text)
+    if not found:
+        return f"=={text}" if text[:1].isdigit() else text
+    numbers = [int(number) for number in found[3].split(".")]
+    last = len(numbers) - 1
+    fixed = min(1, last) if found[1] == "~" else next((at for at, number in enumerate(numbers) if number), last)
+    return f">={found[2]},<{'.'.join(map(str, [*numbers[:fixed], numbers[fixed] + 1]))}"

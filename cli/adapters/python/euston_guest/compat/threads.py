@@ -1,0 +1,83 @@
+"""Runs inline what packages would run in a worker thread."""
+
+import asyncio
+import contextvars
+import functools
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Future
+from typing import Any
+
+from ..loop import BlockingLoop, call_inline, run_blocking
+
+
+def patch_asyncio(module: Any) -> None:
+    module.new_event_loop = asyncio.events.new_event_loop = BlockingLoop
+
+
+def patch_thread_pool(module: Any) -> None:
+    def submit(_self: Any, function: Callable[..., Any], /, *args: Any, **options: Any) -> Future[Any]:
+        future: Future[Any] = Future()
+        try:
+            future.set_result(call_inline(functools.partial(function, *args, **options)))
+        except Exception as error:
+            future.set_exception(error)
+        return future
+
+    module.ThreadPoolExecutor.submit = submit
+
+
+def patch_to_thread(module: Any) -> None:
+    async def run_sync(function: Callable[..., Any], *args: Any, **_limits: Any) -> Any:
+        return call_inline(contextvars.copy_context().run, function, *args)
+
+    module.run_sync = run_sync
+
+
+def patch_from_thread(module: Any) -> None:
+    def run(function: Callable[..., Awaitable[Any]], *args: Any, token: object = None) -> Any:
+        return run_blocking(function(*args))
+
+    def run_sync(function: Callable[..., Any], *args: Any, token: object = None) -> Any:
+        async def call() -> Any:
+            return function(*args)
+
+        return run_blocking(call())
+
+    module.run, module.run_sync = run, run_sync
+
+
+def patch_asgiref(module: Any) -> None:
+    # In both directions, the caller sees changes of context variables.
+    async def call_sync(self: Any, *args: Any, **options: Any) -> Any:
+        return call_inline(functools.partial(self.func, *args, **options))
+
+    def call_async(self: Any, *args: Any, **options: Any) -> Any:
+        context = contextvars.copy_context()
+        try:
+            return run_blocking(self.awaitable(*args, **options), context)
+        finally:
+            for variable, value in context.items():
+                variable.set(value)
+
+    module.SyncToAsync.__call__, module.AsyncToSync.__call__ = call_sync, call_async
+
+
+def patch_pool(module: Any) -> None:
+    """While a request waited for a connection of SQLAlchemy's pool, no other could return one."""
+    get = module.QueuePool._do_get
+
+    def get_or_open(self: Any) -> Any:
+        self._max_overflow = -1
+        return get(self)
+
+    module.QueuePool._do_get = get_or_open
+
+
+PATCHES = {
+    "asyncio": patch_asyncio,
+    "concurrent.futures.thread": patch_thread_pool,
+    "anyio.to_thread": patch_to_thread,
+    "anyio.from_thread": patch_from_thread,
+    "asgiref.sync": patch_asgiref,
+    "sqlalchemy.pool.impl": patch_pool,
+}

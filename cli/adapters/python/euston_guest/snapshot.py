@@ -1,0 +1,207 @@
+"""The build's steps inside the guest. componentize-py then takes a snapshot of the interpreter's memory.
+
+The snapshot has the imported application if its top-level code needs nothing from a sandbox. Otherwise the
+report lists the packages that it imports, and a second run takes a snapshot of only those.
+"""
+
+import ast
+import contextlib
+import gc
+import importlib
+import json
+import os
+import pkgutil
+import py_compile
+import shutil
+import sys
+import tempfile
+import traceback
+import warnings
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from . import phase, survey, warmup
+from .application import Application, EntryError
+
+# The mounts of euston_build.component.
+PROJECT, PACKAGES, ADAPTER, EXCHANGE, LIBRARY = Path("/0"), Path("/1"), Path("/2"), Path("/4"), Path("/python")
+UNUSED_LIBRARY = ("__pycache__", "test", "idlelib", "tkinter", "turtledemo", "ensurepip", "venv", "pydoc_data", "config-*")
+OUTPUT_CHARACTERS_MAX = 2000
+DEFERRAL = "So each sandbox imports the project when it starts, which delays its first request"
+
+Report = dict[str, Any]
+
+
+@dataclass
+class Snapshot:
+    """What a sandbox needs to continue from the build."""
+
+    application: Application
+    # The variables that top-level code has set, which componentize-py deletes.
+    defaults: dict[str, str] = field(default_factory=dict)
+    # The variables that top-level code has read, and that the deployment did not set.
+    assumed_unset: set[str] = field(default_factory=set)
+
+    def resume(self) -> None:
+        for name in sorted(self.assumed_unset & os.environ.keys()):
+            phase.warn(f"{name} is set, but the application read it during the build; set it with `euston deploy`")
+        for name, value in self.defaults.items():
+            os.environ.setdefault(name, value)
+        sys.argv[:] = sys.argv or [self.application.module]
+        sys.stdout.reconfigure(errors="backslashreplace")  # type: ignore[union-attr]
+
+
+def take() -> Snapshot:
+    """Does the build's task and writes the report. Exits if there is to be no snapshot."""
+    task = json.loads((EXCHANGE / "task.json").read_text())
+    entry = task.get("entry", {})
+    snapshot = Snapshot(Application(entry.get("module", ""), entry.get("attribute", "")))
+    with survey.capture_output() as output:
+        report = precompile(task["library"]) if task.get("precompile") else load(task, snapshot)
+    if "error" in report and output:
+        report["error"] += f"\nIts output was:\n{''.join(output)[-OUTPUT_CHARACTERS_MAX:].rstrip()}"
+    (EXCHANGE / "report.json").write_text(json.dumps({"warnings": phase.warnings, **report}))
+    if not report.get("done"):
+        os._exit(1)
+    gc.collect()
+    # A collection would write to every object, and so copy the snapshot's pages for each sandbox.
+    gc.freeze()
+    return snapshot
+
+
+def precompile(library: str | None) -> Report:
+    if library:
+        ignore = shutil.ignore_patterns(*UNUSED_LIBRARY)
+        for directory, names, files in os.walk(LIBRARY):
+            names[:] = set(names) - ignore(directory, names)
+            target = PACKAGES / library / Path(directory).relative_to(LIBRARY)
+            target.mkdir()
+            for name in files:
+                (target / name).write_bytes(Path(directory, name).read_bytes())
+    compile_tree(PACKAGES)
+    return {}
+
+
+def compile_tree(root: Path) -> None:
+    """The bytecode is valid whatever the time of its source, which an image does not keep."""
+    with warnings.catch_warnings(action="ignore"):
+        for path in root.rglob("*.py"):
+            if "tests" not in path.parts:
+                py_compile.compile(str(path), invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH, quiet=2)
+
+
+def load(task: dict[str, Any], snapshot: Snapshot) -> Report:
+    if task["spin_sdk"]:
+        sdk = importlib.import_module("spin_sdk")
+        warmup.import_all(module.name for module in pkgutil.iter_modules(sdk.__path__, "spin_sdk."))
+    compile_tree(PROJECT)
+    compile_tree(ADAPTER)
+    root, directory = PROJECT / task["entry"]["root"], PROJECT / task["entry"]["directory"]
+    sys.path[:] = dict.fromkeys(map(str, [root, PROJECT, LIBRARY, PACKAGES, ADAPTER, directory]))
+    importlib.invalidate_caches()
+    os.chdir(PROJECT)
+    os.environ.clear()
+    os.environ["HOME"] = tempfile.tempdir = "/tmp"
+    survey.guard_sockets()
+    if "preload" in task:
+        report = load_packages(task)
+    else:
+        report = load_project(task, snapshot)
+    snapshot.defaults = dict(os.environ)
+    return report
+
+
+def load_project(task: dict[str, Any], snapshot: Snapshot) -> Report:
+    failure: BaseException | None = None
+    with survey.watch_environment(task["variables"], has_placeholders=True) as reads:
+        try:
+            app = snapshot.application.load().app
+            snapshot.application.context.run(warmup.warm_application, app)
+        except BaseException as error:
+            failure = error
+        warmup.warm_packages()
+
+    by_line: dict[str, list[str]] = {}
+    for name, line in reads.configured.items():
+        by_line.setdefault(line, []).append(name)
+    obstacles = [f"{line} reads {', '.join(names)}" for line, names in by_line.items()] + phase.obstacles[:1]
+    if failure and (path := missing_path(failure, task["added_files"])):
+        obstacles.append(f"it uses {path}")
+    if not failure:
+        obstacles += [f"it keeps {name} open" for name in survey.open_files()]
+    # After an obstacle, a failure may be due to a placeholder.
+    if failure and (not obstacles or is_certain(failure)):
+        return {"error": describe(failure)}
+    if not obstacles:
+        snapshot.assumed_unset = reads.others
+        return {"done": True}
+
+    phase.warn(f"top-level code needs what the build does not have: {'; '.join(obstacles)}. {DEFERRAL}")
+    files = {name: str(getattr(module, "__file__", None) or "") for name, module in list(sys.modules.items())}
+    names = [name for name, file in files.items() if file.startswith(("/1/", "/2/", "/python/"))]
+    names += imported_by_project() if failure else []
+    return {"preload": [name for name in names if name.partition(".")[0] not in reads.packages]}
+
+
+def load_packages(task: dict[str, Any]) -> Report:
+    # The project must not get into the snapshot, but its modules still hide those of the same name.
+    path = sys.path[:]
+    own = {module.name for module in pkgutil.iter_modules(path[: path.index(str(LIBRARY))])}
+    sys.path[:] = map(str, [LIBRARY, PACKAGES, ADAPTER])
+    for name in task["preload"]:
+        if name not in sys.modules and name.partition(".")[0] not in own:
+            with survey.watch_environment(task["variables"], has_placeholders=False) as reads:
+                with contextlib.suppress(Exception, phase.NeedsSandbox):
+                    importlib.import_module(name)
+            for variable, line in reads.configured.items() if name in sys.modules else ():
+                phase.warn(f"{line} reads {variable} during the build, and does not get its value")
+    warmup.warm_packages()
+    sys.path[:] = path
+    return {"done": True}
+
+
+def imported_by_project() -> list[str]:
+    """What the project's files import at their top level, for an import that ended early."""
+    names = []
+    for path in PROJECT.rglob("*.py"):
+        if not any(part.startswith(("test", "conftest", "alembic", "migrations")) for part in path.parts):
+            with contextlib.suppress(SyntaxError, ValueError):
+                for node in ast.parse(path.read_bytes()).body:
+                    if isinstance(node, ast.Import):
+                        names += [alias.name for alias in node.names]
+                    elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
+                        names.append(node.module)
+    return names
+
+
+def missing_path(error: BaseException, added_files: list[str]) -> str | None:
+    """A file that only a container has: one of [files], a volume or /tmp."""
+    if isinstance(error, OSError) and isinstance(error.filename, (str, Path)):
+        path = Path(os.path.abspath(error.filename))
+        if not any(path.is_relative_to(root) for root in (PROJECT, PACKAGES, LIBRARY)) or str(path) in added_files:
+            return str(path)
+    return next((path for path in added_files if path in str(error)), None)
+
+
+def is_certain(error: BaseException) -> bool:
+    """Whether the failure is independent of variables."""
+    if isinstance(error, ModuleNotFoundError):
+        return traceback.extract_tb(error.__traceback__)[-1].filename.startswith(phase.PROJECT)
+    return isinstance(error, (SyntaxError, EntryError))
+
+
+def describe(error: BaseException) -> str:
+    if isinstance(error, EntryError):
+        return str(error)
+    summary = traceback.TracebackException.from_exception(error)
+    summary.stack[:] = [frame for frame in summary.stack if not frame.filename.startswith((f"{ADAPTER}/", "<frozen", "/python/importlib/"))]
+    text = "".join(summary.format()).replace(f'File "{phase.PROJECT}', 'File "').rstrip()
+    version = ".".join(map(str, sys.version_info[:2]))
+    advice = ""
+    if isinstance(error, ModuleNotFoundError):
+        is_standard = (error.name or "").partition(".")[0] in sys.stdlib_module_names
+        advice = f"\nPython on WASI lacks {error.name}." if is_standard else "\nRequire its package, unless that is a server or a development tool: an image has none."
+    elif isinstance(error, KeyError) and summary.stack and "os.environ" in text:
+        advice = "\nSet the variable in euston.toml or with --env."
+    return f"cannot import the application with Python {version}:\n{text}{advice}"
