@@ -1,0 +1,88 @@
+// Installs the toolchain into the user's cache, and the project's packages into the project.
+
+import { spawnSync } from "node:child_process";
+import { createHash } from "node:crypto";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { homedir } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { BuildError, say } from "./report.mjs";
+
+export const ADAPTER = fileURLToPath(new URL("..", import.meta.url));
+const INSTALL_MILLISECONDS = 20 * 60_000;
+// Install scripts mostly compile native code, which a sandbox cannot load.
+const NPM = ["npm", "install", "--no-save", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"];
+const OTHER_MANAGERS = { "pnpm-lock.yaml": "pnpm", "yarn.lock": "yarn", "bun.lock": "bun", "bun.lockb": "bun" };
+
+/** @param {(string | Uint8Array)[]} parts */
+export function digest(...parts) {
+  return parts.reduce((hash, part) => hash.update(part).update("\0"), createHash("sha256")).digest("hex");
+}
+
+/** @param {string} path */
+export function readIfPresent(path) {
+  return existsSync(path) ? readFileSync(path, "utf8") : "";
+}
+
+/** @param {string[]} command @param {string} cwd @param {string} what */
+function run([program, ...args], cwd, what) {
+  say(`installing ${what} with ${program}`);
+  const { status, error } = spawnSync(program, args, { cwd, stdio: ["ignore", 2, 2], timeout: INSTALL_MILLISECONDS });
+  if (status !== 0) throw new BuildError(`${program} could not install ${what}: ${error?.message ?? "see its output above"}`);
+}
+
+/** Returns the toolchain's directory. */
+export function installToolchain() {
+  const { dependencies } = JSON.parse(readFileSync(join(ADAPTER, "package.json"), "utf8"));
+  const manifest = JSON.stringify({ private: true, dependencies });
+  const cache = process.env.EUSTON_CACHE || join(homedir(), ".cache/euston");
+  const directory = join(cache, `typescript-${digest(manifest, process.platform, process.arch).slice(0, 12)}`);
+  if (existsSync(directory)) return directory;
+
+  mkdirSync(cache, { recursive: true });
+  const partial = mkdtempSync(`${directory}.partial-`);
+  try {
+    writeFileSync(join(partial, "package.json"), manifest);
+    // Imports in this file resolve among the toolchain's packages.
+    writeFileSync(join(partial, "import.mjs"), "export default (name) => import(name);\n");
+    run(NPM, partial, "the TypeScript toolchain, once for all projects,");
+    renameSync(partial, directory);
+  } catch (error) {
+    // Another build may have finished first.
+    if (!existsSync(directory)) throw error;
+  } finally {
+    rmSync(partial, { recursive: true, force: true });
+  }
+  return directory;
+}
+
+/** @returns {{ dependencies?: Record<string, string>, devDependencies?: Record<string, string> }} */
+export function readManifest() {
+  try {
+    return JSON.parse(readIfPresent("package.json").replace(/^\uFEFF/, "") || "{}");
+  } catch (error) {
+    throw new BuildError(`package.json is not valid JSON: ${/** @type {Error} */ (error).message}`);
+  }
+}
+
+/** Installs if package.json or the lock file has changed, or a package is missing. Changes neither file. */
+export function installPackages() {
+  const { dependencies, devDependencies } = readManifest();
+  const names = Object.keys({ ...dependencies, ...devDependencies });
+  const require = createRequire(join(process.cwd(), "package.json"));
+  const isComplete = names.every((name) => require.resolve.paths(`${name}/x`)?.some((directory) => existsSync(join(directory, name))));
+  const inputs = digest(...["package.json", "package-lock.json", ...Object.keys(OTHER_MANAGERS)].map(readIfPresent));
+  const stamp = ".euston/typescript-packages";
+  if (names.length === 0 || (isComplete && readIfPresent(stamp) === inputs)) return;
+
+  const other = existsSync("package-lock.json") ? undefined : Object.entries(OTHER_MANAGERS).find(([lock]) => existsSync(lock));
+  if (other && spawnSync(other[1], ["--version"], { stdio: "ignore", timeout: 60_000 }).status === 0) {
+    run([other[1], "install", "--frozen-lockfile"], ".", "the project's packages");
+  } else if (!other || !isComplete || existsSync(stamp)) {
+    if (other) say(`warning: ${other[1]} is not installed, so the packages may have other versions than ${other[0]} lists`);
+    run(NPM, ".", "the project's packages");
+  }
+  mkdirSync(".euston", { recursive: true });
+  writeFileSync(stamp, inputs);
+}

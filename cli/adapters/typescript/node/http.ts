@@ -1,0 +1,99 @@
+// `node:http` and `node:https`, with a client on the host's outgoing requests.
+
+import type { RequestOptions } from "node:http";
+import upstream from "unenv/node/http";
+import { send } from "../runtime/fetch.ts";
+import { guarded } from "../runtime/loop.ts";
+import { type Done, IncomingMessage, OutgoingMessage, Socket, validateHeaderName, validateHeaderValue } from "./http-message.ts";
+import { Server, ServerResponse } from "./http-server.ts";
+
+function toUrl(protocol: string, given: string | URL | undefined, options: RequestOptions): URL {
+  const base = new URL(given ?? `${options.protocol ?? protocol}//localhost`);
+  const name = options.hostname ?? options.host?.replace(/^([^:]*):\d+$/, "$1") ?? base.hostname;
+  const host = name.includes(":") && !name.startsWith("[") ? `[${name}]` : name;
+  const path = options.path ?? base.pathname + base.search;
+  // Anything else could change the host.
+  if (!/^(\/|\?|$)/.test(path)) throw new TypeError(`the path ${JSON.stringify(path)} does not begin with a slash`);
+  return new URL(`${base.protocol}//${host}:${options.port ?? base.port}${path}`);
+}
+
+/** Sends its body when that is complete. */
+class ClientRequest extends OutgoingMessage {
+  readonly method: string;
+  readonly socket = new Socket();
+  readonly #url: URL;
+  readonly #chunks: Uint8Array[] = [];
+  readonly #abort = new AbortController();
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(protocol: string, args: unknown[]) {
+    super({ autoDestroy: false });
+    const given = typeof args[0] === "string" || args[0] instanceof URL ? (args.shift() as string | URL) : undefined;
+    const options = (args.find((argument) => typeof argument === "object") ?? {}) as RequestOptions;
+    const callback = args.find((argument) => typeof argument === "function");
+    this.#url = toUrl(protocol, given, options);
+    this.method = (options.method ?? "GET").toUpperCase();
+    for (const [name, value] of Object.entries(options.headers ?? {})) this.setHeader(name, value as string);
+    if (options.auth) this.setHeader("authorization", `Basic ${Buffer.from(options.auth).toString("base64")}`);
+    if (options.timeout) this.setTimeout(options.timeout);
+    options.signal?.addEventListener("abort", () => this.destroy(options.signal?.reason as Error));
+    if (callback) this.once("response", callback as () => void);
+    process.nextTick(() => this.emit("socket", this.socket));
+  }
+
+  override _write(chunk: Uint8Array, _: string, done: Done): void {
+    this.#chunks.push(chunk);
+    done();
+  }
+
+  override _final(done: Done): void {
+    const body = this.#chunks.length > 0 ? Buffer.concat(this.#chunks) : null;
+    send(this.method, this.#url, new Headers(this._headerList()), body, this.#abort.signal).then(
+      ({ status, headers, body: chunks }) => {
+        clearTimeout(this.#timer);
+        const response = Object.assign(new IncomingMessage(this.socket, headers, chunks), { statusCode: status, statusMessage: upstream.STATUS_CODES[status] });
+        response.once("close", () => this.destroy());
+        guarded(() => this.emit("response", response) || response.resume());
+      },
+      (error: Error) => this.destroy(error),
+    );
+    done();
+  }
+
+  override _destroy(error: Error | null, done: Done): void {
+    clearTimeout(this.#timer);
+    this.#abort.abort(error ?? undefined);
+    done(error);
+  }
+
+  abort(): void {
+    this.destroy();
+  }
+
+  flushHeaders(): void {}
+
+  setNoDelay(): void {}
+
+  setTimeout(milliseconds: number, callback?: () => void): this {
+    if (callback) this.once("timeout", callback);
+    clearTimeout(this.#timer);
+    if (milliseconds > 0) this.#timer = setTimeout(() => this.emit("timeout"), milliseconds).unref();
+    return this;
+  }
+}
+
+export function withProtocol(protocol: string): object {
+  return {
+    ...upstream,
+    ClientRequest,
+    IncomingMessage,
+    OutgoingMessage,
+    Server,
+    ServerResponse,
+    validateHeaderName,
+    validateHeaderValue,
+    createServer: (...args: unknown[]) => new Server(...args),
+    request: (...args: unknown[]) => new ClientRequest(protocol, args),
+    get: (...args: unknown[]) => new ClientRequest(protocol, args).end(),
+  };
+}

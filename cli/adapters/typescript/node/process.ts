@@ -1,0 +1,71 @@
+// `process`, with the container's environment.
+
+import { EventEmitter } from "events";
+import { getEnvironment } from "wasi:cli/environment@0.2.12";
+import { guarded, now } from "../runtime/loop.ts";
+import { settings } from "../runtime/settings.ts";
+import { build, noteUse } from "../runtime/snapshot.ts";
+
+const VERSION = "22.14.0";
+const resolved = Promise.resolve();
+// Without this default, Express sends stack traces to clients.
+const variables: Record<string, string | undefined> = { NODE_ENV: "production" };
+for (const name of settings.variables) variables[name] = undefined;
+
+function watch(name: string | symbol): void {
+  if (build.isRunning && typeof name === "string" && settings.variables.includes(name)) noteUse(`the variable ${name}`);
+}
+
+/** Called when a sandbox starts. */
+export function loadEnvironment(): void {
+  for (const [name, value] of getEnvironment()) variables[name] = value;
+  process.env = variables;
+}
+
+function output(fd: number, level: "log" | "error"): object {
+  const write = (chunk: string | Uint8Array, ...rest: unknown[]): boolean => {
+    console[level]((typeof chunk === "string" ? chunk : new TextDecoder().decode(chunk)).replace(/\n$/, ""));
+    const done = rest.at(-1);
+    if (typeof done === "function") process.nextTick(done as () => void);
+    return true;
+  };
+  return Object.assign(new EventEmitter(), { fd, isTTY: false, writable: true, write });
+}
+
+function hrtime([seconds, nanoseconds] = [0, 0]): [number, number] {
+  const elapsed = Math.round(now() * 1e6) - seconds * 1e9 - nanoseconds;
+  return [Math.floor(elapsed / 1e9), elapsed % 1e9];
+}
+
+const process = Object.assign(new EventEmitter(), {
+  env: new Proxy(variables, {
+    get: (target, name) => (watch(name), Reflect.get(target, name)),
+    set: (target, name, value) => (watch(name), Reflect.set(target, name, String(value))),
+  }),
+  argv: ["node", "/app"],
+  execArgv: [],
+  execPath: "node",
+  title: "node",
+  pid: 1,
+  platform: "linux",
+  arch: "wasm32",
+  version: `v${VERSION}`,
+  versions: { node: VERSION },
+  release: { name: "node" },
+  features: {},
+  stdout: output(1, "log"),
+  stderr: output(2, "error"),
+  hrtime: Object.assign(hrtime, { bigint: (): bigint => BigInt(Math.round(now() * 1e6)) }),
+  uptime: (): number => now() / 1000,
+  memoryUsage: () => ({ rss: 0, heapTotal: 0, heapUsed: 0, external: 0, arrayBuffers: 0 }),
+  cwd: (): string => "/app",
+  umask: (): number => 0o22,
+  nextTick: (callback: (...args: never[]) => unknown, ...args: unknown[]): void => void resolved.then(() => guarded(callback, ...args)),
+  emitWarning: (warning: unknown): void => console.warn(`Warning: ${String(warning)}`),
+  exit(code = 0): never {
+    throw new Error(`the application called process.exit(${code})`);
+  },
+  [Symbol.toStringTag]: "process",
+});
+
+export default process;

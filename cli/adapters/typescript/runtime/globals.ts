@@ -1,0 +1,126 @@
+// Adds the globals that the engine lacks, and replaces those that do not work in a snapshot or a reused sandbox.
+
+import "./stack.ts";
+import { Buffer } from "../node/buffer.ts";
+import process from "../node/process.ts";
+import { fromFetch, listen } from "./exchange.ts";
+import { fetch } from "./fetch.ts";
+import { formatWithOptions } from "./inspect.ts";
+import { clearTimer, engineTask, guarded, logUncaught, now, Timer } from "./loop.ts";
+import { once, Request, Response, toStream } from "./messages.ts";
+import "./random.ts";
+import { build } from "./snapshot.ts";
+
+type Callback = (...args: unknown[]) => unknown;
+
+export const engineConsole = { log: console.log.bind(console), error: console.error.bind(console) };
+
+for (const level of ["log", "info", "debug", "warn", "error"] as const) {
+  const write = level === "warn" || level === "error" ? engineConsole.error : engineConsole.log;
+  console[level] = (...values: unknown[]): void => {
+    const text = values.length === 1 && typeof values[0] === "string" ? values[0] : formatWithOptions({}, ...values);
+    if (build.isRunning) build.output.push(text);
+    else write(text);
+  };
+}
+
+function timer(callback: Callback, delay: unknown, args: unknown[], repeats: boolean): Timer {
+  if (typeof callback !== "function") throw new TypeError("a timer's callback must be a function");
+  return new Timer(() => guarded(callback, ...args), delay, repeats);
+}
+
+/** A stream of text from a stream of bytes. */
+class TextDecoderStream {
+  readonly readable: ReadableStream<string>;
+  readonly writable: WritableStream<Uint8Array>;
+
+  constructor(label?: string, options?: TextDecoderOptions) {
+    const decoder = new TextDecoder(label, options);
+    const put = (text: string, controller: TransformStreamDefaultController<string>): void => void (text && controller.enqueue(text));
+    ({ readable: this.readable, writable: this.writable } = new TransformStream<Uint8Array, string>({
+      transform: (bytes, controller) => put(decoder.decode(bytes, { stream: true }), controller),
+      flush: (controller) => put(decoder.decode(), controller),
+    }));
+  }
+}
+
+class TextEncoderStream {
+  readonly readable: ReadableStream<Uint8Array>;
+  readonly writable: WritableStream<string>;
+
+  constructor() {
+    const encoder = new TextEncoder();
+    ({ readable: this.readable, writable: this.writable } = new TransformStream<string, Uint8Array>({
+      transform: (text, controller) => controller.enqueue(encoder.encode(text)),
+    }));
+  }
+}
+
+const addEngineListener = globalThis.addEventListener.bind(globalThis);
+
+const globals = {
+  global: globalThis,
+  process,
+  Buffer,
+  fetch,
+  Request,
+  Response,
+  TextDecoderStream,
+  TextEncoderStream,
+  setTimeout: (callback: Callback, delay?: number, ...args: unknown[]) => timer(callback, delay, args, false),
+  setInterval: (callback: Callback, delay?: number, ...args: unknown[]) => timer(callback, delay, args, true),
+  setImmediate: (callback: Callback, ...args: unknown[]) => timer(callback, 0, args, false),
+  clearTimeout: clearTimer,
+  clearInterval: clearTimer,
+  clearImmediate: clearTimer,
+  queueMicrotask: (callback: Callback) => process.nextTick(callback),
+  addEventListener(type: string, listener: Callback): void {
+    if (type !== "fetch") return addEngineListener(type, listener);
+    listen(fromFetch((request, _, context) => new Promise((respondWith) => listener({ ...context, request, respondWith }))));
+  },
+  /** The build wraps each call whose result the project discards, because the engine does not report unhandled rejections. */
+  eustonDiscard: (result: unknown) => void (result instanceof Promise && result.catch(logUncaught)),
+};
+for (const [name, value] of Object.entries(globals)) Object.defineProperty(globalThis, name, { value, writable: true, configurable: true });
+// Its getter throws without a fetch event, and packages take it as a sign of a browser.
+Reflect.deleteProperty(globalThis, "location");
+
+performance.now = now;
+
+AbortSignal.timeout = (delay: number): AbortSignal => {
+  const controller = new AbortController();
+  timer(() => controller.abort(new DOMException("The operation timed out", "TimeoutError")), delay, [], false).unref();
+  return controller.signal;
+};
+
+URL.canParse ??= (url: string | URL, base?: string | URL): boolean => {
+  try {
+    return Boolean(base === undefined ? new URL(url) : new URL(url, base));
+  } catch {
+    return false;
+  }
+};
+
+for (const name of ["arrayBuffer", "bytes", "text"] as const) {
+  const read = Blob.prototype[name] as (this: Blob) => Promise<never>;
+  Blob.prototype[name] = function (this: Blob): Promise<never> {
+    return engineTask(read.call(this));
+  };
+}
+
+Object.assign(Blob.prototype, {
+  stream(this: Blob): ReadableStream<Uint8Array> {
+    return toStream(once(() => this.arrayBuffer()));
+  },
+});
+
+async function* values(this: ReadableStream<unknown>): AsyncGenerator<unknown> {
+  const reader = this.getReader();
+  try {
+    for (let next = await reader.read(); !next.done; next = await reader.read()) yield next.value;
+  } finally {
+    await reader.cancel();
+    reader.releaseLock();
+  }
+}
+Object.assign(ReadableStream.prototype, { values, [Symbol.asyncIterator]: values });

@@ -1,0 +1,125 @@
+// The component's export: starts the application, and runs each request to its end.
+
+import "./globals.ts";
+import type { IncomingRequest, ResponseOutparam } from "wasi:http/types@0.2.12";
+import { loadEnvironment } from "../node/process.ts";
+import { current, Exchange, type Fetch, fromFetch, type Handler } from "./exchange.ts";
+import { engineConsole } from "./globals.ts";
+import { beginRequest, drain, endRequest, hasTimers, logUncaught, runUntil } from "./loop.ts";
+import { settings } from "./settings.ts";
+import { build } from "./snapshot.ts";
+import { formatFrames, framesOf } from "./stack.ts";
+
+/** How long work that was not passed to `waitUntil` may continue after the response. */
+const GRACE_MILLISECONDS = 1000;
+/** The build has no event loop. It waits for this many rounds of promise callbacks. */
+const BUILD_ROUNDS = 5000;
+const NO_HANDLER = "the entry file starts no server and exports no application; export an object with a fetch method, or a Hono or Express application, as its default";
+
+type Module = Record<string, unknown>;
+
+const startup: { load?: () => Promise<Module>; hasSettled?: boolean; failure?: { error: unknown } } = {};
+let hasWarned = false;
+
+function exportedHandler(module: Module): Handler | undefined {
+  const main = module.default as Module | undefined;
+  for (const app of [main, main?.default, module.app, main?.app, module] as (Module | undefined)[]) {
+    if (typeof app?.fetch === "function") return fromFetch((app.fetch as Fetch).bind(app));
+    if (typeof app?.listen !== "function") continue;
+    app.listen(0);
+    // Some frameworks listen asynchronously.
+    return current.handler;
+  }
+  return undefined;
+}
+
+function start(): void {
+  const load = startup.load as () => Promise<Module>;
+  startup.load = undefined;
+  void load()
+    .then((module) => (current.handler ??= exportedHandler(module)))
+    .catch((error: unknown) => (startup.failure = { error }))
+    .then(() => (startup.hasSettled = true));
+}
+
+/** Runs during the build, and reports the outcome to it in a line of output. `named` has the packages that are required by a computed name. */
+export async function prepare(load: () => Promise<Module>, named: Record<string, () => unknown>): Promise<void> {
+  const require = (name: string): unknown => {
+    if (Object.hasOwn(named, name)) return named[name]();
+    throw Object.assign(new Error(`Cannot find module '${name}', because the build bundles only modules with literal names`), { code: "MODULE_NOT_FOUND" });
+  };
+  Object.assign(globalThis, { require });
+  startup.load = load;
+  if (settings.preload) {
+    try {
+      for (const loadPackage of settings.preload) await loadPackage();
+    } catch (error) {
+      startup.failure = { error };
+    }
+  } else {
+    start();
+    for (let round = 0; round < BUILD_ROUNDS; round++) await undefined;
+    if (!startup.failure && !(startup.hasSettled && current.handler)) {
+      if (!startup.hasSettled || hasTimers()) build.uses.push({ what: "a timer", where: "" });
+      else startup.failure = { error: NO_HANDLER };
+    }
+  }
+  const error = startup.failure?.error;
+  const failure = startup.failure && String(error instanceof Error ? error.stack : error);
+  engineConsole.log(`euston-report:${JSON.stringify({ uses: build.uses, output: build.output, failure })}`);
+  if (failure || build.uses.length > 0) throw new Error("the snapshot is discarded");
+  build.output.length = 0;
+}
+
+async function startInSandbox(): Promise<void> {
+  start();
+  await runUntil(() => Boolean(startup.failure || (startup.hasSettled && current.handler)));
+  if (!current.handler) startup.failure ??= { error: NO_HANDLER };
+}
+
+function dispatch(exchange: Exchange): void {
+  const fail = (error: unknown): void => {
+    logUncaught(error);
+    if (!exchange.hasEnded) exchange.fail();
+  };
+  try {
+    const result = current.handler?.(exchange);
+    if (result instanceof Promise) result.catch(fail);
+  } catch (error) {
+    fail(error);
+  }
+}
+
+export const incomingHandler = {
+  async handle(incoming: IncomingRequest, out: ResponseOutparam): Promise<void> {
+    const exchange = (current.exchange = new Exchange(incoming, out));
+    if (build.isRunning) {
+      build.isRunning = false;
+      loadEnvironment();
+      if (startup.load) await startInSandbox();
+    }
+    if (startup.failure) {
+      console.error("The application failed to start:", startup.failure.error);
+      exchange.fail();
+      // The node drops a sandbox that traps, so the next request starts the application anew.
+      throw "the sandbox ends";
+    }
+
+    beginRequest();
+    dispatch(exchange);
+    if (!(await runUntil(() => exchange.hasEnded && exchange.background === 0))) {
+      const what = exchange.hasEnded ? "a promise passed to waitUntil never settles" : "the response is never completed";
+      console.error(`${exchange.method} ${exchange.path.split("?")[0]}: ${what}, because nothing is left to wait for`);
+      if (!exchange.hasEnded) exchange.fail();
+    }
+    const draining = drain(GRACE_MILLISECONDS);
+    if (draining) await draining;
+    const left = endRequest()[0];
+    exchange.release();
+    current.exchange = undefined;
+    if (left && !hasWarned) {
+      hasWarned = true;
+      console.warn(`A timer was cancelled at the end of its request. Clear it, or pass its work to waitUntil.${formatFrames(framesOf(left.origin))}`);
+    }
+  },
+};

@@ -1,0 +1,16 @@
+// What the build knows only after bundling. It appends this function to the bundle.
+
+export interface Settings {
+  /** The names of the variables that the deployment sets. */
+  variables: string[];
+  /** Functions that each load a package. If set, only these run during the build, and the application starts in each sandbox. */
+  preload?: (() => unknown)[];
+  /** The files of the bundle. */
+  sources: string[];
+  /** A line for each line of the bundle, with `COLUMN,SOURCE,LINE` wherever the source line changes, separated by spaces. */
+  lines: string;
+}
+
+declare function eustonSettings(): Settings;
+
+export const settings: Settings = eustonSettings();
