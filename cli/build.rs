@@ -1,8 +1,8 @@
-//! For release builds: records the commit, and adds the linker options that make the binary smaller where they work.
+//! Lists the files of the adapters. For release builds, also records the commit, and adds the linker options that make the binary smaller where they work.
 
-use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, io};
 
 /// Merges identical functions, as instances of generic functions often are. Understood by lld, gold and mold, but not by GNU ld
 /// or Apple's linker.
@@ -11,8 +11,43 @@ const FOLD: &str = "-Wl,--icf=all";
 /// Stores relative relocations as a bitmap (`DT_RELR`), which needs glibc 2.36 at run time.
 const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
 
-fn main() {
+/// Directories of an adapter that projects do not get.
+const NOT_EMBEDDED: [&str; 3] = ["tests", "__pycache__", "node_modules"];
+
+fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
+    list_adapters()?;
+    configure_release();
+    Ok(())
+}
+
+/// Writes the table that src/adapter.rs includes.
+fn list_adapters() -> io::Result<()> {
+    println!("cargo::rerun-if-changed=adapters");
+    let (mut rows, mut pending) = (Vec::new(), vec![PathBuf::new()]);
+    while let Some(dir) = pending.pop() {
+        for entry in std::fs::read_dir(Path::new("adapters").join(&dir))? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.starts_with('.') || NOT_EMBEDDED.contains(&&*name) {
+                continue;
+            }
+            let path = dir.join(name);
+            if entry.file_type()?.is_dir() {
+                pending.push(path);
+            } else if dir != Path::new("") {
+                let source =
+                    format!(r#"concat!(env!("CARGO_MANIFEST_DIR"), "/adapters/", {path:?})"#);
+                rows.push(format!("({path:?}, include_bytes!({source})),\n"));
+            }
+        }
+    }
+    rows.sort();
+    let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
+    std::fs::write(out.join("adapters.rs"), format!("&[\n{}]", rows.concat()))
+}
+
+fn configure_release() {
     if !env::var("PROFILE").is_ok_and(|profile| profile == "release") {
         return;
     }

@@ -1,11 +1,17 @@
 //! The `euston` command: parses arguments, wires the crates together, shuts them down.
 
+// First, because it defines macros for the others.
+#[macro_use]
+mod terminal;
+
 mod acme;
+mod adapter;
 mod agent;
 mod api_options;
 mod app;
 mod args;
 mod backup;
+mod cache;
 mod certificate;
 mod cloud;
 mod cluster;
@@ -23,6 +29,7 @@ mod gateway;
 mod global;
 mod hollow;
 mod image;
+mod init;
 mod kubeconfig;
 mod kubeconfig_file;
 mod kv;
@@ -204,6 +211,7 @@ async fn run_command(cli: Cli) -> anyhow::Result<()> {
         Command::Reload(options) => reload::run(&options, global.output).await,
         Command::Deploy(options) => Box::pin(deploy::run(&options, &global)).await,
         Command::New(options) => new::run(&options, global.output).await,
+        Command::Init(options) => init::run(&options, global.output),
         Command::App(args) => Box::pin(app::run(&args, &global)).await,
         Command::Secret(args) => Box::pin(secret::run(&args, &global)).await,
         Command::Dashboard(options) => Box::pin(dashboard::run(options, &global)).await,

@@ -2,13 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail};
 use euston_machine::text_file;
 pub(crate) use euston_project::Settings as File;
 use euston_project::{SpinManifest, values};
 use euston_spin::MANIFEST_FILE;
 
+use crate::adapter;
+
 pub(crate) const FILE: &str = "euston.toml";
+pub(crate) const INDEX_PAGE: &str = "index.html";
 /// The label on everything that `euston deploy` creates. Its value is the workload's name.
 pub(crate) const NAME_LABEL: &str = euston_api::release::APPLICATION;
 
@@ -23,8 +26,23 @@ pub(crate) struct Project {
     /// Empty for the current directory, so that paths in messages stay short.
     pub(crate) directory: PathBuf,
     pub(crate) file: File,
-    /// A `.wasm` file or a Spin manifest.
+    /// A `.wasm` file or a Spin manifest; without a guest, the directory of the site.
     pub(crate) source: PathBuf,
+    has_guest: bool,
+}
+
+/// Whether a path without an `euston.toml` is a static site.
+pub(crate) fn is_site(path: &Path) -> bool {
+    path.join(INDEX_PAGE).is_file() && !path.join(MANIFEST_FILE).exists()
+}
+
+/// The name of a workload that is named after its directory.
+///
+/// # Errors
+/// As [`workload_name`].
+pub(crate) fn directory_name(directory: &Path) -> anyhow::Result<String> {
+    let directory = Path::new(".").join(directory).canonicalize()?;
+    workload_name(&directory.file_name().unwrap_or_default().to_string_lossy())
 }
 
 /// Where the `euston.toml` of a directory or TOML file would be; `None` for any other file.
@@ -59,29 +77,39 @@ impl Project {
         let Some(text) = text else {
             return Ok(None);
         };
-        let file = File::parse(&text).with_context(|| location.display().to_string())?;
+        let mut file = File::parse(&text).with_context(|| location.display().to_string())?;
         let directory = location.parent().unwrap_or(&location).to_owned();
-        let source = match &file.source {
-            _ if location != path && !path.is_dir() => path.to_owned(),
-            Some(source) => directory.join(source),
-            None => {
-                let manifest = directory.join(MANIFEST_FILE);
-                ensure!(
-                    manifest.exists(),
-                    "{} needs `source = \"PATH.wasm\"`, or a {MANIFEST_FILE} beside it",
-                    location.display()
-                );
-                manifest
-            }
+        let manifest = directory.join(MANIFEST_FILE);
+        let guest = match &file.source {
+            _ if location != path && !path.is_dir() => Some(path.to_owned()),
+            Some(source) => Some(directory.join(source)),
+            None if file.adapter.is_some() => Some(adapter::Output::of(&directory).wasm),
+            None => manifest.exists().then_some(manifest),
         };
+        let has_guest = guest.is_some();
+        let source = match (guest, &file.site) {
+            (Some(dir), _) if dir.is_dir() => dir.join(MANIFEST_FILE),
+            (Some(guest), _) => guest,
+            (None, Some(site)) => directory.join(&site.directory),
+            (None, None) => bail!(
+                "{} needs `source = \"PATH.wasm\"`, `adapter` in [build], `directory` in [static], or a {MANIFEST_FILE} beside it",
+                location.display()
+            ),
+        };
+        if file.name.is_none() && (!has_guest || file.adapter.is_some()) {
+            file.base.name = directory_name(&directory).ok();
+        }
         Ok(Some(Self {
             directory,
             file,
-            source: match source.is_dir() {
-                true => source.join(MANIFEST_FILE),
-                false => source,
-            },
+            source,
+            has_guest,
         }))
+    }
+
+    /// Its `.wasm` file or Spin manifest; `None` if it is only a static site.
+    pub(crate) fn guest(&self) -> Option<&Path> {
+        self.has_guest.then_some(&self.source)
     }
 
     /// `None` if the source is a `.wasm` file.

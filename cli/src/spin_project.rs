@@ -39,17 +39,8 @@ pub(crate) async fn load(path: &Path) -> anyhow::Result<Project> {
 }
 
 fn cache_file(download: &Download) -> Option<PathBuf> {
-    let variable = |name| {
-        std::env::var_os(name)
-            .map(PathBuf::from)
-            .filter(|path| path.is_absolute())
-    };
-    let cache = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")))?;
-    Some(
-        cache
-            .join("euston/downloads")
-            .join(download.digest.replace(':', "-")),
-    )
+    let downloads = crate::cache::directory()?.join("downloads");
+    Some(downloads.join(download.digest.replace(':', "-")))
 }
 
 fn store(file: &Path, data: &[u8]) -> anyhow::Result<()> {

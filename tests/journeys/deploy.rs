@@ -14,7 +14,7 @@ use crate::harness::web::get_once;
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/default/deployments/hello";
 
 /// Runs `euston LINE`, in which `NAME.wasm` is an example guest.
-fn euston(cluster: &Cluster, line: &str) -> Output {
+pub fn euston(cluster: &Cluster, line: &str) -> Output {
     let resolve = |word: &str| match word.ends_with(".wasm") {
         true => guest(word),
         false => word.to_owned(),
@@ -31,7 +31,7 @@ fn euston(cluster: &Cluster, line: &str) -> Output {
 }
 
 #[track_caller]
-fn stdout(cluster: &Cluster, line: &str) -> String {
+pub fn stdout(cluster: &Cluster, line: &str) -> String {
     let output = euston(cluster, line);
     assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8(output.stdout).unwrap().trim().to_owned()

@@ -17,3 +17,4 @@ mod migrations;
 mod reload;
 mod servers;
 mod shop;
+mod sites;

@@ -11,7 +11,7 @@ use crate::project::Project;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct DeployArgs {
-    /// A directory with an euston.toml or a spin.toml, one of those files, or a .wasm file
+    /// A directory with an euston.toml, a spin.toml or an index.html; one of the first two files; or a .wasm file
     #[arg(default_value = ".")]
     pub(super) path: PathBuf,
     /// Name of the workload [default: the application's or the file's name]

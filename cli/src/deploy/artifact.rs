@@ -33,7 +33,10 @@ pub(super) struct Artifact {
 
 impl Artifact {
     pub(super) async fn load(args: &DeployArgs) -> anyhow::Result<Self> {
-        let source = Source::load(&args.path).await.map_err(|error| {
+        let private = args.env_file.iter().chain(&args.runtime_config_file);
+        let private = private.cloned().collect();
+        let source = Source::load_with(&args.path, args.project.as_ref(), private).await;
+        let source = source.map_err(|error| {
             // A project's errors already start with the path.
             if error.is::<euston_spin::Error>() {
                 return error;
@@ -52,16 +55,18 @@ impl Artifact {
         let exports = source.info.as_ref().map_or(&[][..], |info| &info.exports);
         let (guest, mut inputs) = match &source.project {
             Some(project) => (Guest::Spin(&project.app), project.inputs.clone()),
+            None if source.is_only_site => (Guest::Site, Vec::new()),
             None if Export::HTTP.is_in(exports) => (Guest::HttpHandler, vec![args.path.clone()]),
             None if Export::MESSAGING.is_in(exports) && !Export::COMMAND.is_in(exports) => {
                 (Guest::MessageHandler, vec![args.path.clone()])
             }
             None => (Guest::Command, vec![args.path.clone()]),
         };
+        inputs.extend(source.inputs.iter().cloned());
         inputs.extend(args.runtime_config_file.clone());
         let scripts = scripts(args, &mut inputs)?;
         let app = source.project.as_ref().map(|project| &project.app);
-        let env = variables::load(args, app, &mut inputs)?;
+        let (env, env_warnings) = variables::load(args, app, &mut inputs)?;
         let unused = app.map(|app| variables::unused(app, &args.path, &env));
         let unused = unused.unwrap_or_default();
         let read = Inputs {
@@ -82,6 +87,7 @@ impl Artifact {
             }
             Err(error) => return Err(error),
         };
+        plan.warnings.extend(env_warnings);
         plan.warnings.extend(unused);
         Ok(Self {
             suggests_reuse: args.sandbox_requests.is_none() && has_large_p2_handler(&source),

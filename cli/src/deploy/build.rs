@@ -1,4 +1,4 @@
-//! Runs a project's build commands.
+//! Runs a project's build commands, and its adapter.
 
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -7,9 +7,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::process::Command;
 
 use super::args::DeployArgs;
 use super::changes::Watched;
+use super::plan::SINK;
+use super::variables;
+use crate::adapter::{self, Adapter};
 use crate::project::FILE;
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -20,7 +24,18 @@ const NOT_FOUND: i32 = 127;
 pub(super) struct Build {
     /// Each with its working directory.
     commands: Vec<(PathBuf, String)>,
+    /// Runs after them.
+    adapter: Option<AdapterBuild>,
     pub(super) sources: Watched,
+}
+
+#[derive(PartialEq)]
+struct AdapterBuild {
+    directory: PathBuf,
+    adapter: Adapter,
+    entry: String,
+    /// The names that the deployment sets.
+    variables: Vec<String>,
 }
 
 impl Build {
@@ -42,25 +57,61 @@ impl Build {
                 commands.extend(build.commands.into_iter().map(|one| (workdir.clone(), one)));
             }
         }
+        let adapter = file.adapter.zip(file.entry.clone());
+        let adapter = adapter.map(|(adapter, entry)| AdapterBuild {
+            directory: Path::new(".").join(directory),
+            adapter,
+            entry,
+            variables: variable_names(args),
+        });
+        if adapter.is_some() && commands.is_empty() {
+            sources.add_sources(directory, &[]);
+        }
+        let has_steps = !commands.is_empty() || adapter.is_some();
         if !file.build_watch.is_empty() {
             ensure!(
-                !commands.is_empty(),
+                has_steps,
                 "{FILE}: build.watch has no effect without a build command"
             );
             sources = Watched::default();
             sources.add_sources(directory, &file.build_watch);
         }
-        Ok((!commands.is_empty()).then_some(Self { commands, sources }))
+        Ok(has_steps.then_some(Self {
+            commands,
+            adapter,
+            sources,
+        }))
     }
 
     /// Stops at the first command that fails. All output goes to stderr.
     pub(super) async fn run(&self) -> anyhow::Result<()> {
         for (directory, command) in &self.commands {
             eprintln!("Building: {}", command.trim().replace('\n', "\n          "));
-            run(&Path::new(".").join(directory), command).await?;
+            let mut shell = Command::new("/bin/sh");
+            // With -e, a failure in any line of a script fails the build.
+            shell.args(["-e", "-c", command]);
+            run(&Path::new(".").join(directory), shell).await?;
+        }
+        if let Some(build) = &self.adapter {
+            eprintln!("Building: {}", build.entry);
+            adapter::install(&build.directory, build.adapter)?;
+            let command = adapter::command(build.adapter, &build.entry, &build.variables)?;
+            run(&build.directory, command).await?;
         }
         Ok(())
     }
+}
+
+/// Errors are reported after the build, which may write the files.
+fn variable_names(args: &DeployArgs) -> Vec<String> {
+    let env = variables::load(args, None, &mut Vec::new()).unwrap_or_default();
+    let events = args
+        .project
+        .as_ref()
+        .and_then(|one| one.file.events.as_ref());
+    env.into_keys()
+        .chain(events.map(|_| SINK.to_owned()))
+        .collect()
 }
 
 /// Terminates the shell and its children when a build is abandoned.
@@ -75,16 +126,20 @@ impl Drop for ProcessGroup {
     }
 }
 
-async fn run(directory: &Path, command: &str) -> anyhow::Result<()> {
-    let mut child = tokio::process::Command::new("/bin/sh")
-        // With -e, a failure in any line of a script fails the build.
-        .args(["-e", "-c", command])
+async fn run(directory: &Path, mut command: Command) -> anyhow::Result<()> {
+    let program = command.as_std().get_program().display().to_string();
+    let mut child = command
         .current_dir(directory)
         .stdin(Stdio::null())
         .stdout(std::io::stderr().as_fd().try_clone_to_owned()?)
         .process_group(0)
         .spawn()
-        .with_context(|| format!("cannot start the build in {}", directory.display()))?;
+        .with_context(|| {
+            format!(
+                "cannot start {program} for the build in {}",
+                directory.display()
+            )
+        })?;
     let pid = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
     let mut group = ProcessGroup(pid);
     let Ok(status) = tokio::time::timeout(COMMAND_TIMEOUT, child.wait()).await else {

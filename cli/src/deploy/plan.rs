@@ -22,12 +22,14 @@ use crate::project::{File, workload_name};
 /// The key of the runtime configuration in the Secret.
 pub(super) const CONFIG_KEY: &str = "runtime-config.toml";
 /// Knative's variable for the URL to which an application sends events.
-const SINK: &str = "K_SINK";
+pub(super) const SINK: &str = "K_SINK";
 
 #[derive(Clone, Copy)]
 pub(super) enum Guest<'a> {
     Spin(&'a App),
     HttpHandler,
+    /// No guest: the node serves files.
+    Site,
     MessageHandler,
     Command,
 }
@@ -122,6 +124,20 @@ impl Plan {
             events: (args.project.as_ref()).and_then(|project| project.file.events.clone()),
             warnings: Vec::new(),
         };
+        if matches!(guest, Guest::Site) {
+            for (setting, is_set) in [
+                ("variables", !plan.env.is_empty()),
+                ("arguments", !args.args.is_empty()),
+                ("volumes", !args.volume.is_empty()),
+                ("events", plan.events.is_some()),
+                ("sandbox settings", args.sandbox_requests.is_some()),
+            ] {
+                ensure!(
+                    !is_set,
+                    "a static site has no guest that could use {setting}"
+                );
+            }
+        }
         if let Some(events) = &plan.events {
             ensure!(
                 plan.workload.port().is_some()
@@ -167,7 +183,12 @@ impl Plan {
         }
         plan.uses_buckets = !plan.buckets.is_empty()
             && (matches!(guest, Guest::Spin(_)) || uses(imports, Provider::KeyValue));
-        if args.bucket_scope.is_some() && !plan.uses_buckets {
+        // New projects have the key before their code uses a bucket.
+        let of_project = args
+            .project
+            .as_ref()
+            .and_then(|project| project.file.base.bucket_scope);
+        if args.bucket_scope != of_project && !plan.uses_buckets {
             plan.warnings
                 .push("--bucket-scope has no effect: the guest uses no bucket".to_owned());
         }
@@ -267,7 +288,9 @@ fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
     let workload = match guest {
         Guest::Spin(app) if !app.command.is_empty() => Workload::Job,
         Guest::Spin(app) if !app.trigger_types().contains(&euston_spin::HTTP) => Workload::Worker,
-        Guest::Spin(_) | Guest::HttpHandler => Workload::Http(args.port.unwrap_or(80)),
+        Guest::Spin(_) | Guest::HttpHandler | Guest::Site => {
+            Workload::Http(args.port.unwrap_or(80))
+        }
         Guest::MessageHandler => Workload::Worker,
         Guest::Command => args.port.map_or(Workload::Job, Workload::Tcp),
     };
@@ -308,7 +331,7 @@ fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
         (Guest::MessageHandler, true) => bail!(
             "a message handler needs subjects; set `subscriptions` in [messaging] of euston.toml"
         ),
-        (Guest::Spin(_) | Guest::Command, false) => {
+        (Guest::Spin(_) | Guest::Site | Guest::Command, false) => {
             bail!("[messaging] requires a component that exports a wasmcloud:messaging handler")
         }
         _ => {}

@@ -4,13 +4,17 @@ use anyhow::{anyhow, ensure};
 use euston_project::values::Sql;
 
 use super::args::{self, DeployArgs};
-use crate::project::{FILE, Project};
+use crate::project::{self, FILE, Project};
 
 impl DeployArgs {
     /// The flags, completed by the `euston.toml` of their path if there is one.
     pub(super) fn with_project(&self) -> anyhow::Result<Self> {
         match Project::find(&self.path)? {
             Some(project) => self.clone().merge(project),
+            None if self.name.is_none() && project::is_site(&self.path) => Ok(Self {
+                name: Some(project::directory_name(&self.path)?),
+                ..self.clone()
+            }),
             None => Ok(self.clone()),
         }
     }

@@ -6,9 +6,9 @@ use clap::Subcommand;
 
 #[derive(Subcommand, Debug, Clone)]
 pub(crate) enum ImageCommand {
-    /// Push a .wasm file or a built Spin project, as in: euston image push app.wasm app:v1
+    /// Push a .wasm file, a built project or a static site, as in: euston image push app.wasm app:v1
     Push {
-        /// Wasm binary, spin.toml or its directory
+        /// Wasm binary; euston.toml, spin.toml or its directory; or a directory with an index.html
         file: PathBuf,
         /// Image reference to push to
         #[arg(value_name = "NAME:TAG")]

@@ -105,6 +105,9 @@ fn guest(bundle: &Bundle) -> anyhow::Result<Guest> {
         let report = SpinReport::new(spin.app(), |source| spin.read_wasm(source));
         return Ok(Guest::of_spin(report.verdict(), report));
     }
+    if bundle.is_only_site() {
+        return Ok(Guest::of_site());
+    }
     match bundle.default_program() {
         Ok(file) => Ok(Guest::of_wasm(&std::fs::read(file)?)?),
         Err(error) if bundle.programs().is_empty() => Err(error.into()),

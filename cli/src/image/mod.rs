@@ -3,10 +3,12 @@
 mod args;
 mod check;
 mod docker_login;
+mod files;
 mod inspect;
 mod prune;
 mod report;
 mod source;
+mod tree;
 
 use std::path::Path;
 
@@ -132,7 +134,7 @@ async fn execute(
     }
 }
 
-/// Pushes a Wasm binary or a Spin project. One that cannot run is pushed with a warning on stderr.
+/// Pushes a Wasm binary, a built project or a site. One that cannot run is pushed with a warning on stderr.
 ///
 /// # Errors
 /// When it cannot be read or is malformed, or the registry refuses.

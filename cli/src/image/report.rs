@@ -94,6 +94,14 @@ impl Guest {
         }
     }
 
+    /// The node serves its files.
+    pub(super) fn of_site() -> Self {
+        Self {
+            verdict: Verdict::new(Vec::new(), Vec::new()),
+            ..Self::missing("")
+        }
+    }
+
     pub(super) fn missing(why: impl ToString) -> Self {
         Self {
             size: 0,

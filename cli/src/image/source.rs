@@ -1,14 +1,17 @@
-//! A Wasm binary or a built Spin project on this machine, checked and ready to push.
+//! A Wasm binary, a built project or a static site on this machine, checked and ready to push.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use bytes::Bytes;
 use euston_images::Package;
+use euston_interfaces::Export;
 use euston_sandbox::ImageInfo;
 use euston_spin::{MANIFEST_FILE, Project};
 
 use super::check::{SpinReport, Verdict};
+use super::files::Files;
+use crate::project::{self, FILE, INDEX_PAGE};
 use crate::{output, spin_project};
 
 /// The registry's limit for a blob. A larger file is rejected before it is read.
@@ -19,17 +22,79 @@ pub(crate) struct Source {
     pub(crate) project: Option<Project>,
     /// Set for a Wasm binary that can run.
     pub(crate) info: Option<ImageInfo>,
+    /// Whether it has a static site and no guest.
+    pub(crate) is_only_site: bool,
+    /// The files and directories of `[files]` and `[static]`.
+    pub(crate) inputs: Vec<PathBuf>,
     pub(super) package: Package,
     pub(super) spin: Option<SpinReport>,
     pub(super) verdict: Verdict,
 }
 
 impl Source {
-    /// Loads a `.wasm` file, a Spin manifest or its directory. Needs no cluster.
+    /// Loads a `.wasm` file, a Spin manifest, or a directory with a built project or a site. Needs no cluster.
     ///
     /// # Errors
     /// When it cannot be read or is malformed. A guest that cannot run has [`Self::problems`].
     pub(crate) async fn load(path: &Path) -> anyhow::Result<Self> {
+        // A Spin project has its own files.
+        let project = match is_spin_project(path) && !path.ends_with(FILE) {
+            true => None,
+            false => project::Project::find(path)?,
+        };
+        Self::load_with(path, project.as_ref(), Vec::new()).await
+    }
+
+    /// The same for a path whose project is known. No directory contributes the `private` files.
+    pub(crate) async fn load_with(
+        path: &Path,
+        project: Option<&project::Project>,
+        private: Vec<PathBuf>,
+    ) -> anyhow::Result<Self> {
+        let (guest, files) = match project {
+            Some(one) => (one.guest(), Files::of_project(one)),
+            None if project::is_site(path) => (None, Files::of_site(path)?),
+            None => (Some(path), Files::default()),
+        };
+        let guest = match guest {
+            Some(path) if files.is_empty() => return Self::load_guest(path).await,
+            Some(path) => {
+                ensure!(
+                    !is_spin_project(path),
+                    "[files] and [static] do not apply to a Spin application; use `files` in {MANIFEST_FILE}"
+                );
+                Some(Self::load_guest(path).await?)
+            }
+            None => None,
+        };
+        let files = files.without(private);
+        tokio::task::spawn_blocking(move || Self::with_files(guest, &files)).await?
+    }
+
+    fn with_files(guest: Option<Self>, files: &Files) -> anyhow::Result<Self> {
+        let (program, info, mut verdict) = match guest {
+            Some(guest) => (Some(guest.package), guest.info, guest.verdict),
+            None => (None, None, Verdict::new(Vec::new(), Vec::new())),
+        };
+        let serves_http = |info: &ImageInfo| Export::HTTP.is_in(&info.exports);
+        ensure!(
+            !files.has_site() || info.as_ref().is_none_or(serves_http),
+            "[static] requires a guest that handles HTTP requests, or none"
+        );
+        let packed = files.pack(program.is_some())?;
+        verdict.warnings.extend(packed.warnings);
+        Ok(Self {
+            project: None,
+            info,
+            is_only_site: program.is_none(),
+            inputs: packed.inputs,
+            package: Package::with_files(program, packed.layers, &packed.roles)?,
+            spin: None,
+            verdict,
+        })
+    }
+
+    async fn load_guest(path: &Path) -> anyhow::Result<Self> {
         if is_spin_project(path) {
             let project = spin_project::load(path).await?;
             return tokio::task::spawn_blocking(|| Self::of_project(project)).await?;
@@ -49,6 +114,8 @@ impl Source {
         Ok(Self {
             project: None,
             info,
+            is_only_site: false,
+            inputs: Vec::new(),
             package,
             spin: None,
             verdict,
@@ -67,6 +134,8 @@ impl Source {
         Ok(Self {
             project: Some(project),
             info: None,
+            is_only_site: false,
+            inputs: Vec::new(),
             package,
             spin: Some(spin),
             verdict,
@@ -111,7 +180,9 @@ pub(super) fn is_spin_project(path: &Path) -> bool {
 pub(super) async fn read(file: &Path) -> anyhow::Result<Bytes> {
     let metadata = tokio::fs::metadata(file).await?;
     if !metadata.is_file() {
-        bail!("it is not a file, or a directory with a {MANIFEST_FILE}");
+        bail!(
+            "it is not a file, or a directory with a {MANIFEST_FILE}, {FILE} or {INDEX_PAGE}; `euston init` sets up an existing project"
+        );
     }
     if metadata.len() > FILE_BYTES_MAX {
         bail!(

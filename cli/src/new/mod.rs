@@ -12,7 +12,9 @@ use euston_api::names;
 use serde_json::json;
 
 use self::template::Template;
+use crate::adapter;
 use crate::output::{self, Format};
+use crate::project::Project;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct NewArgs {
@@ -37,6 +39,9 @@ pub(crate) async fn run(args: &NewArgs, format: Format) -> anyhow::Result<()> {
     let NewArgs { name, template } = args;
     let files = template.files(name);
     write(Path::new(name), &files)?;
+    if let Some(adapter) = Project::find(Path::new(name))?.and_then(|one| one.file.adapter) {
+        adapter::install(Path::new(name), adapter)?;
+    }
     let missing = toolchain::missing(*template).await;
     let paths: Vec<_> = files.iter().map(|(path, _)| *path).collect();
     if format == Format::Json {

@@ -84,7 +84,7 @@ fn describe(bundle: &Bundle) -> Result<Value, Box<dyn Error>> {
             }
         }
         capabilities |= spin.app().trigger_capabilities();
-    } else {
+    } else if !bundle.is_only_site() {
         add(Contents::read(&std::fs::read(bundle.default_program()?)?)?);
     }
     Ok(json!({"capabilities": capabilities.names(), "imports": imports}))

@@ -1,5 +1,6 @@
 //! The code of an application: its compiled components, and what they and their triggers require.
 
+use crate::site::Site;
 use bytes::Bytes;
 use euston_interfaces::policy::Capabilities;
 use euston_interfaces::{Export, Provider, Scope, uses};
@@ -23,6 +24,7 @@ pub struct ApplicationImage {
     pub(crate) triggers: Vec<TriggerType>,
     /// Restricts each component. Without one, the only component gets all that the pod has.
     pub(crate) manifest: Option<Box<App>>,
+    pub(crate) site: Option<Arc<Site>>,
 }
 
 /// One compiled component.
@@ -57,7 +59,16 @@ impl ApplicationImage {
                 files: None,
             }],
             manifest: None,
+            site: None,
         }
+    }
+
+    /// Has the node serve these files before it calls the HTTP handler.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_site(mut self, site: Option<Site>) -> Self {
+        self.site = site.map(Arc::new);
+        self
     }
 
     /// A Spin application with the code of each of its components.
@@ -66,6 +77,7 @@ impl ApplicationImage {
             components,
             triggers: app.trigger_types(),
             manifest: Some(Box::new(app)),
+            site: None,
         }
     }
 

@@ -14,7 +14,7 @@
 //! | `plan` | The components and triggers that are about to start |
 //! | `triggers`, `config` | The running side of each trigger type; the arguments of a start |
 //! | `backends`, `host`, `image` | Which backends the allowed capabilities yield; their implementations; an application's code |
-//! | `deliveries`, `first_calls` | The mark and the paths of event deliveries; outcomes for the rollout check |
+//! | `deliveries`, `first_calls`, `site` | The mark and the paths of event deliveries; outcomes for the rollout check; static sites |
 //! | `capabilities`, `annotations`, `fencing`, `response`, [`disk`], `error` | Namespace policies; limits from annotations; suspended pods; responses to failed requests; file I/O |
 
 mod annotations;
@@ -32,6 +32,7 @@ mod image;
 mod listener;
 mod plan;
 mod response;
+mod site;
 mod spin;
 mod standalone;
 mod start;
@@ -47,6 +48,8 @@ pub use host::blobs::ReplicatedBlobs;
 pub use host::data_log::DataLogClient;
 pub use image::{ApplicationImage, ComponentImage, StandbyNeeds, compose_spin_component};
 pub use listener::Listener;
+#[doc(hidden)]
+pub use site::{Site, SiteIndex};
 pub use start::ContainerRuntime;
 #[doc(hidden)]
 pub use triggers::connection::TriggerStatus;

@@ -6,6 +6,7 @@ use crate::fencing;
 use crate::first_calls::Recorder;
 use crate::host::trace;
 use crate::response::{await_content, error_response, is_open_trailers_only};
+use crate::site::{Served, Site};
 use crate::triggers::http::Dispatcher;
 use async_trait::async_trait;
 use euston_network::internal::EventDelivery;
@@ -39,6 +40,7 @@ pub struct Listener {
     container: Container,
     /// Routes requests by the manifest. Without one, the only component gets all of them.
     dispatcher: Option<Arc<Dispatcher>>,
+    site: Option<Arc<Site>>,
     /// Called for each request that is rejected for lack of memory.
     on_no_memory: Option<Box<dyn Fn() + Send + Sync>>,
     permission: Option<Arc<dyn Permission>>,
@@ -63,6 +65,7 @@ impl Listener {
         Self {
             container,
             dispatcher,
+            site: None,
             on_no_memory: None,
             permission,
             timeouts,
@@ -77,6 +80,11 @@ impl Listener {
 
     pub(crate) fn on_no_memory(mut self, report: Box<dyn Fn() + Send + Sync>) -> Self {
         self.on_no_memory = Some(report);
+        self
+    }
+
+    pub(crate) fn with_site(mut self, site: Option<Arc<Site>>) -> Self {
+        self.site = site;
         self
     }
 
@@ -100,6 +108,7 @@ impl Listener {
             self.event_paths.clone(),
             self.recorder.clone(),
         )
+        .with_site(self.site.clone())
         .for_standby()
     }
 
@@ -268,6 +277,16 @@ impl HttpHandler for Listener {
             asks_if_cpu_bound = request.headers_mut().remove(&CPU_BOUND).is_some();
             deliveries::unmark(request.headers_mut());
         }
+        // Before the recorder, whose few samples are for the handler.
+        let mut page = None;
+        if let Some(site) = &self.site {
+            let (head, body) = request.into_parts();
+            match site.serve(&head).await {
+                Served::Response(response) => return Ok(response),
+                Served::Passed(wanted) => page = wanted,
+            }
+            request = Request::from_parts(head, body);
+        }
         let call = self.recorder.begin(&request, delivery.as_ref());
         if let Some(delivery) = delivery {
             deliveries::mark(request.headers_mut(), &delivery);
@@ -297,6 +316,11 @@ impl HttpHandler for Listener {
                 error_response(&error)
             }
         };
+        if response.status() == StatusCode::NOT_FOUND
+            && let (Some(site), Some(page)) = (&self.site, page)
+        {
+            response = Box::pin(site.fallback(page)).await.unwrap_or(response);
+        }
         if asks_if_cpu_bound {
             let answer = u16::from(self.container.is_cpu_bound());
             let _ = response.headers_mut().try_insert(&CPU_BOUND, answer.into());

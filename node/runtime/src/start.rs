@@ -180,6 +180,7 @@ impl ContainerRuntime {
                 event_paths,
                 recorder,
             );
+            let new = new.with_site(image.site.clone());
             let (new, open) = self.expose(new, config.role, ip, plan.port, &confinement)?;
             (listener, ports) = (Some(new), open);
         }

@@ -146,7 +146,9 @@ pub(crate) mod tests {
         let file = crate::Settings::parse(example()).unwrap();
         let fields = format!("{file:#?}");
         let is_unset = |line: &&str| line.ends_with(": None,") || line.ends_with(": [],");
-        assert_eq!(fields.lines().find(is_unset), None);
+        let unset = Vec::from_iter(fields.lines().filter(is_unset).map(str::trim));
+        // These exclude `source`.
+        assert_eq!(unset, ["adapter: None,", "entry: None,"]);
         assert_eq!(file.volumes, [("shop-data".to_owned(), "/data".to_owned())]);
         assert!(file.env.contains(&("WORKERS".to_owned(), "4".to_owned())));
         let secrets = file.secrets.iter();
@@ -167,7 +169,7 @@ pub(crate) mod tests {
             ("replicas = 2", 1, "did you mean `replicas` in [scaling]?"),
             ("[limits]\nname = 'a'", 2, "`name`, before the first table?"),
             ("\n[scalling]\nmin = 1", 2, "did you mean `scaling`?"),
-            ("[build]\nzzz = 1", 2, "expected one of command, watch"),
+            ("[build]\nzzz = 1", 2, "one of command, watch, adapter"),
             ("zzz = 1\naaa = 1", 1, "\"zzz\""),
             ("'build.command' = 'make'", 1, "unknown key"),
             (

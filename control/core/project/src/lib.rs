@@ -1,10 +1,14 @@
 //! The format of `euston.toml`; see docs/reference/euston-toml.md. No I/O.
 //!
-//! - `settings`, `file` and `events` list the keys, and `reader` reads them with their line numbers.
+//! - `settings`, `file`, `content` and `events` list the keys, and `reader` reads them with their line numbers.
 //! - [`values`] parses the values that keys share with the flags of `euston deploy`.
+//! - `env_file` parses the files of `env-files`.
 //! - `migrations` decides what runs from a directory of SQL migrations.
 //! - `spin` reads the name and the build commands of a `spin.toml`.
 
+mod content;
+#[doc(hidden)]
+pub mod env_file;
 mod events;
 mod file;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -16,6 +20,7 @@ mod settings;
 mod spin;
 pub mod values;
 
+pub use content::{Adapter, Site};
 pub use events::{Events, Schedule, Subscription};
 pub use file::File;
 pub use reader::Invalid;

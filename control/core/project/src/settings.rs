@@ -1,10 +1,11 @@
 //! All keys of `euston.toml`. New ones go here, because [`File`] cannot grow.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::content::{self, Adapter, Site};
 use crate::events::Events;
 use crate::file::File;
 use crate::reader::{self, Invalid, Reader};
@@ -21,6 +22,12 @@ pub struct Settings {
     pub base: File,
     /// Labels of databases, and their directories.
     pub migrations: Vec<(String, PathBuf)>,
+    pub adapter: Option<Adapter>,
+    /// Set if `adapter` is.
+    pub entry: Option<String>,
+    /// Absolute paths in the image, and their files or directories.
+    pub files: Vec<(String, PathBuf)>,
+    pub site: Option<Site>,
     pub protect_event_paths: bool,
     pub requests_at_once: Option<u32>,
     pub grace_period: Option<Duration>,
@@ -58,6 +65,10 @@ impl Settings {
         let settings = Self {
             base,
             migrations: migrations(&mut keys)?,
+            adapter: keys.string("build.adapter", Adapter::parse)?,
+            entry: keys.string("build.entry", values::nonempty)?,
+            files: keys.entries("files", content::file)?,
+            site: Site::read(&mut keys)?,
             protect_event_paths: keys.boolean("protect-event-paths")?,
             requests_at_once: keys.number("limits.requests-at-once", 1..=1_000_000)?,
             grace_period: keys.string("limits.grace-period", values::request_timeout)?,
@@ -79,7 +90,21 @@ impl Settings {
             has_subjects,
             "requires `subscriptions`",
         )?;
+        settings.check_content(&mut keys)?;
         Ok(settings)
+    }
+
+    fn check_content(&self, keys: &mut Reader) -> Result<(), Invalid> {
+        keys.require("static", self.site.is_some(), "requires `directory`")?;
+        keys.require("build.entry", self.adapter.is_some(), "requires `adapter`")?;
+        keys.require("build.adapter", self.entry.is_some(), "requires `entry`")?;
+        let why = "cannot be combined with `source`";
+        keys.require("build.adapter", self.source.is_none(), why)?;
+        let mut paths = BTreeSet::new();
+        match self.files.iter().find(|(path, _)| !paths.insert(path)) {
+            Some((path, _)) => keys.require("files", false, &format!("{path} is named twice")),
+            None => Ok(()),
+        }
     }
 }
 

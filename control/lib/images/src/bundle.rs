@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::{RunConfig, SearchPath};
 use crate::layout::LayoutError;
+use crate::roles::{FileRoles, RESERVED_DIRECTORY};
 use crate::rootfs::WASM_MAGIC;
 use crate::spin::SpinBundle;
 
@@ -58,6 +59,7 @@ pub struct Bundle {
     dir: PathBuf,
     metadata: Metadata,
     spin: Option<SpinBundle>,
+    roles: FileRoles,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -163,6 +165,7 @@ impl Bundle {
         let spin = Some(dir.join(SPIN)).filter(|dir| dir.exists());
         let spin = spin.map(SpinBundle::open).transpose()?;
         Ok(Self {
+            roles: FileRoles::read(&dir.join(ROOT))?,
             dir,
             metadata,
             spin,
@@ -184,6 +187,26 @@ impl Bundle {
         self.spin.as_ref()
     }
 
+    /// How the node uses the image's directories.
+    #[doc(hidden)]
+    pub fn roles(&self) -> &FileRoles {
+        &self.roles
+    }
+
+    /// Whether it is a static site without a program.
+    #[doc(hidden)]
+    pub fn is_only_site(&self) -> bool {
+        self.roles.site.is_some()
+            && !self.metadata.summary.has_program_layer
+            && self.program_files().next().is_none()
+    }
+
+    /// Wasm binaries of a static site are for browsers.
+    fn program_files(&self) -> impl Iterator<Item = &PathBuf> {
+        let programs = self.metadata.summary.programs.iter();
+        programs.filter(|path| !path.starts_with(RESERVED_DIRECTORY))
+    }
+
     /// The directory with the image's file system; `None` if it has nothing besides one program.
     /// It must not be modified.
     pub fn root(&self) -> Option<PathBuf> {
@@ -194,8 +217,7 @@ impl Bundle {
 
     /// Guest paths of the first Wasm binaries of the file system.
     pub fn programs(&self) -> Vec<String> {
-        let programs = self.metadata.summary.programs.iter();
-        programs
+        self.program_files()
             .map(|path| format!("/{}", path.display()))
             .collect()
     }
@@ -251,9 +273,9 @@ impl Bundle {
         }
         // Object files and shared libraries are Wasm too, so names with the suffix come first.
         let has_suffix = |path: &&PathBuf| path.extension().is_some_and(|e| e == "wasm");
-        let mut programs: Vec<_> = summary.programs.iter().filter(has_suffix).collect();
+        let mut programs: Vec<_> = self.program_files().filter(has_suffix).collect();
         if programs.is_empty() || summary.programs.len() == LISTED_MAX {
-            programs = summary.programs.iter().collect();
+            programs = self.program_files().collect();
         }
         match programs[..] {
             [] => Err(LayoutError::NoFile.into()),

@@ -7,6 +7,7 @@ use std::path::{Component, Path};
 use fuzz_support::Target;
 
 use crate::layout::{ImageConfig, Manifest};
+use crate::roles::FileRoles;
 use crate::rootfs::tree::{Node, Tree};
 use crate::rootfs::{archive, copy};
 use crate::{Contents, ImageRequirements, world};
@@ -19,11 +20,18 @@ pub const TARGETS: &[Target] = &[
 ];
 
 /// A manifest and a container's config, with a line between them: what is read is written and read as the same, and
-/// where a program is found, there is a layer for it.
+/// where a program is found, there is a layer for it. Read as `image.json`, it shares only directories below the root.
 ///
 /// # Panics
 /// Where it is not so.
 pub fn image_manifest(data: &[u8]) {
+    if let Ok(roles) = FileRoles::parse(data) {
+        let is_below_root = |path: &String| {
+            let mut names = Path::new(path).components().skip(1).peekable();
+            names.peek().is_some() && names.all(|name| matches!(name, Component::Normal(_)))
+        };
+        assert!(roles.read_only.iter().all(is_below_root));
+    }
     let mut parts = data.splitn(2, |byte| *byte == b'\n');
     let Ok(manifest) = serde_json::from_slice::<Manifest>(parts.next().unwrap_or_default()) else {
         return;

@@ -16,6 +16,7 @@ mod config;
 mod contents;
 mod credentials;
 mod digest;
+mod file_layer;
 mod files;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
@@ -26,6 +27,7 @@ mod package;
 mod reference;
 mod registry;
 mod requirements;
+mod roles;
 mod rootfs;
 mod spin;
 
@@ -52,3 +54,12 @@ pub use registry::{
 };
 pub use requirements::{ImageRequirements, world};
 pub use spin::SpinBundle;
+
+/// Items for the other crates of this workspace.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::file_layer::FileLayer;
+    pub use crate::roles::{
+        FileRoles, READ_ONLY_MAX, RESERVED_DIRECTORY, SITE_DIRECTORY, SiteSettings,
+    };
+}

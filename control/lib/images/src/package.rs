@@ -6,7 +6,9 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::contents::{Contents, Kind, NotWasm};
+use crate::file_layer::FileLayer;
 use crate::layout::{AUTO_PRUNE, CREATED, IMAGE_CONFIG, Layer, MANIFEST, WASM_CONFIG, WASM_LAYER};
+use crate::roles::FileRoles;
 use crate::{Digest, spin};
 
 /// An image in memory. Unless it is [dated](Self::dated), its digest depends only on its content.
@@ -67,6 +69,37 @@ impl Package {
             "os": "wasip1",
             "rootfs": {"type": "layers", "diff_ids": []},
             "config": {"Labels": {"com.fermyon.spin.lockedAppDigest": description}},
+        });
+        Ok(Self {
+            layers,
+            config_type: IMAGE_CONFIG,
+            config,
+            created: None,
+            auto_prune: false,
+        })
+    }
+
+    /// A file system, with the binary of `program` as its default program. Only a static site needs none.
+    ///
+    /// # Errors
+    /// When an archive cannot be completed.
+    #[doc(hidden)]
+    pub fn with_files(
+        program: Option<Self>,
+        files: Vec<FileLayer>,
+        roles: &FileRoles,
+    ) -> std::io::Result<Self> {
+        let mut layers = program.map_or_else(Vec::new, |program| program.layers);
+        let mut diff_ids = Vec::from_iter(layers.iter().map(|layer| layer.descriptor.digest));
+        for archive in files.into_iter().chain([FileLayer::of_roles(roles)?]) {
+            let (layer, diff_id) = archive.finish()?;
+            layers.push(layer);
+            diff_ids.push(diff_id);
+        }
+        let config = json!({
+            "architecture": "wasm",
+            "os": "wasip2",
+            "rootfs": {"type": "layers", "diff_ids": diff_ids},
         });
         Ok(Self {
             layers,

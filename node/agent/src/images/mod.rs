@@ -3,7 +3,7 @@
 //!
 //! - [`Images::ensure`] applies the pull policy for containers, and [`files`] for volumes.
 //! - [`pull`] downloads into the [`store`], with credentials from [`secrets`].
-//! - [`unpacked`] and [`spin`] compile the programs of images with more than one file.
+//! - [`unpacked`] and [`spin`] compile the programs of images with more than one file, and [`site`] reads their static sites.
 //! - [`collect`] keeps the store within its budget, and [`ahead`] precompiles after an upgrade, as [`mod@preload`] does before a reload.
 //! - [`pull_limiter`] keeps a slow registry from delaying other registries' images, and [`budget`] keeps
 //!   slow compilations from delaying small images.
@@ -18,6 +18,7 @@ mod pull;
 mod pull_limiter;
 pub(crate) mod secrets;
 mod shared_code;
+mod site;
 mod spin;
 mod store;
 #[cfg(test)]

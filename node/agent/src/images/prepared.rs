@@ -22,7 +22,8 @@ impl PreparedImage {
     /// The files for the container's root directory.
     pub(crate) fn files(&self) -> Option<ImageFiles> {
         let unpacked = &self.launch.as_ref()?.programs.unpacked;
-        Some(ImageFiles::new(unpacked.bundle.root()?, unpacked.clone()))
+        let files = ImageFiles::new(unpacked.bundle.root()?, unpacked.clone());
+        Some(files.sharing(&unpacked.bundle.roles().read_only))
     }
 
     /// Whether a program of the container may open files. With several programs, `exec` may run any.

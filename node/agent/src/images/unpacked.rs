@@ -5,7 +5,7 @@ use super::{LONG_BYTES, PodEvents, Shared};
 use bytes::Bytes;
 use euston_images::Bundle;
 use euston_runtime::disk::on_disk;
-use euston_runtime::{ApplicationImage, compose_spin_component};
+use euston_runtime::{ApplicationImage, SiteIndex, compose_spin_component};
 use euston_sandbox::Image;
 use euston_shares::Tenant;
 use parking_lot::Mutex;
@@ -67,6 +67,7 @@ pub(crate) struct Unpacked {
     programs: Mutex<HashMap<Program, Arc<OnceCell<Arc<Image>>>>>,
     /// Weak, because the application's directories refer to this image.
     pub(super) spin: Mutex<Weak<ApplicationImage>>,
+    pub(super) site: OnceCell<Arc<SiteIndex>>,
 }
 
 impl Shared {
@@ -85,6 +86,7 @@ impl Shared {
             images: Arc::downgrade(self),
             programs: Mutex::default(),
             spin: Mutex::default(),
+            site: OnceCell::new(),
         };
         let mut bundles = self.bundles.lock();
         if bundles.len() >= super::IDLE_MAX {

@@ -13,6 +13,7 @@ use crate::pod::state::HoldReason;
 use euston_client::{EventType, reference};
 use euston_interfaces::policy::{Capabilities, Mode};
 use euston_runtime::{ApplicationImage, Confinement};
+use euston_sandbox::Image;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -122,8 +123,17 @@ async fn select(
         .as_deref()
         .filter(|dir| !dir.is_empty());
     let search = bundle.config().search_path(env.get("PATH"), work_dir);
+    let site = unpacked.site(events.tenant()).await.map_err(bad_image)?;
     let (application, args) = match unpacked.spin(events).await.map_err(bad_image)? {
         Some(application) => (application, env::arguments(container, env)),
+        None if bundle.is_only_site() => {
+            if container.command.is_some() || container.args.is_some() {
+                let why = "it is a static site, which takes no command or arguments";
+                return Err((HoldReason::Create, why.to_owned()));
+            }
+            let application = ApplicationImage::standalone(Arc::new(Image::empty()), false);
+            (Arc::new(application.with_site(site)), Vec::new())
+        }
         None => {
             let command = env.expand_all(&container.command);
             let args = env.expand_all(&container.args);
@@ -138,10 +148,8 @@ async fn select(
                 .program(file, events.tenant(), Some(events))
                 .await
                 .map_err(bad_image)?;
-            (
-                Arc::new(ApplicationImage::standalone(program, prefer_command)),
-                args,
-            )
+            let application = ApplicationImage::standalone(program, prefer_command);
+            (Arc::new(application.with_site(site)), args)
         }
     };
     let programs = Arc::new(Programs {

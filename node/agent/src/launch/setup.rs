@@ -66,9 +66,13 @@ impl ContainerSetup {
     ) -> Result<Vec<Mount>, String> {
         let mut root = None;
         if image.opens_files() {
+            let mut files = image.files();
+            if let Some(files) = &mut files {
+                files.mount_shared(&mut self.mounted);
+            }
             let base = layer::Base {
                 hosts: hosts::of_pod(pod, ip),
-                image: image.files(),
+                image: files,
                 work_dir: self.work_dir.clone(),
                 space: Some(self.space.clone()),
             };

@@ -57,6 +57,8 @@ pub(crate) fn again(pods: &Path, namespace: &str, mounts: &[Mount]) -> io::Resul
         let path = dir.0.join(index.to_string());
         let host = match mount.host.made_again(&path) {
             Some(made) => made,
+            // A directory of the image.
+            None if !mount.host.path().starts_with(pods) => return Ok(mount.clone()),
             None => {
                 link_files(mount.host.path(), &path)?;
                 HostDir::from(path)

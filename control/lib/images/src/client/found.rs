@@ -180,8 +180,12 @@ impl Found {
         }
         let (dir, config) = (dir.to_owned(), self.config.clone());
         let seal = move || {
-            let bundle = Bundle::seal(&dir, config).map_err(UnpackError::Write)?;
+            let bundle = Bundle::seal(&dir, config).map_err(|error| match error.kind() {
+                std::io::ErrorKind::InvalidData => UnpackError::Invalid(error.to_string()),
+                _ => UnpackError::Write(error),
+            })?;
             if bundle.spin().is_none()
+                && !bundle.is_only_site()
                 && bundle.programs().is_empty()
                 && !dir.join(bundle::PROGRAM).exists()
             {

@@ -1,0 +1,114 @@
+//! The language adapters, embedded from cli/adapters. See cli/adapters/README.md.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+pub(crate) use euston_project::Adapter;
+use tokio::process::Command;
+
+/// In a project: its adapter, and what that builds.
+const DIRECTORY: &str = ".euston";
+/// Paths below cli/adapters, and their contents. build.rs lists them.
+const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/adapters.rs"));
+
+/// What an adapter's build writes.
+pub(crate) struct Output {
+    pub(crate) wasm: PathBuf,
+    /// The guest's `/`.
+    pub(crate) files: PathBuf,
+    /// Each directory in it is mounted read-only below `/`.
+    pub(crate) shared: PathBuf,
+}
+
+impl Output {
+    pub(crate) fn of(project: &Path) -> Self {
+        let build = project.join(DIRECTORY).join("build");
+        Self {
+            wasm: build.join("app.wasm"),
+            files: build.join("files"),
+            shared: build.join("shared"),
+        }
+    }
+}
+
+/// Writes this binary's version of the adapter into a project, unless it is there.
+///
+/// # Errors
+/// If a file cannot be written.
+pub(crate) fn install(project: &Path, adapter: Adapter) -> anyhow::Result<()> {
+    let root = project.join(DIRECTORY);
+    ensure!(!root.is_symlink(), "{} must not be a link", root.display());
+    let own = FILES.iter().copied();
+    let own = own.filter(|(path, _)| Path::new(path).starts_with(adapter.name()));
+    let files = own.chain([(".gitignore", &b"*\n"[..])]);
+    let is_current = |(path, content)| fs::read(root.join(path)).is_ok_and(|old| old == content);
+    if files.clone().all(is_current) {
+        return Ok(());
+    }
+    let write = || {
+        // Neither the files of another version nor links may remain.
+        let old = [
+            fs::remove_dir_all(root.join(adapter.name())),
+            fs::remove_file(root.join(".gitignore")),
+        ];
+        let mut errors = old.into_iter().filter_map(Result::err);
+        if let Some(error) = errors.find(|error| error.kind() != ErrorKind::NotFound) {
+            return Err(error);
+        }
+        for (path, content) in files {
+            let path = root.join(path);
+            fs::create_dir_all(path.parent().unwrap_or(&root))?;
+            fs::write(path, content)?;
+        }
+        Ok(())
+    };
+    write().with_context(|| format!("cannot write the adapter to {}", root.display()))
+}
+
+/// The command that builds `entry`, in the project's directory. `variables` are the names that the deployment sets.
+///
+/// # Errors
+/// If there is no directory for the toolchains.
+pub(crate) fn command(
+    adapter: Adapter,
+    entry: &str,
+    variables: &[String],
+) -> anyhow::Result<Command> {
+    let (program, script) = match adapter {
+        Adapter::Python => ("python3", "build.py"),
+        Adapter::Typescript => ("node", "build.mjs"),
+        other => bail!("the adapter {} has no build", other.name()),
+    };
+    let cache = crate::cache::directory();
+    let cache = cache.context("the build needs a cache; set HOME or EUSTON_CACHE")?;
+    let mut command = Command::new(program);
+    command
+        .arg(Path::new(DIRECTORY).join(adapter.name()).join(script))
+        .arg(entry)
+        .env("EUSTON_CACHE", cache)
+        .env("EUSTON_VARIABLES", variables.join(","));
+    Ok(command)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_version_is_replaced_and_the_same_one_is_left_alone() {
+        let project = tempfile::tempdir().unwrap();
+        let root = project.path().join(DIRECTORY);
+        let (script, extra) = (root.join("python/build.py"), root.join("python/old.py"));
+        install(project.path(), Adapter::Python).unwrap();
+        let current = fs::read(&script).unwrap();
+        assert!(!root.join("typescript").exists() && !root.join("python/tests").exists());
+        fs::write(&extra, "").unwrap();
+        install(project.path(), Adapter::Python).unwrap();
+        assert!(extra.exists());
+        fs::write(&script, "old").unwrap();
+        install(project.path(), Adapter::Python).unwrap();
+        assert!(fs::read(&script).unwrap() == current && !extra.exists());
+    }
+}

@@ -1,0 +1,209 @@
+//! The files of a project's image: its adapter's output, `[files]` and `[static]`.
+
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use euston_images::internal::{FileLayer, FileRoles, READ_ONLY_MAX, SITE_DIRECTORY, SiteSettings};
+
+use super::tree::{Entry, Lister, is_hidden};
+use crate::adapter;
+use crate::project::{FILE, INDEX_PAGE, Project};
+
+/// Where the files are.
+#[derive(Default)]
+pub(super) struct Files {
+    built: Option<adapter::Output>,
+    /// Absolute paths in the image, and their files or directories.
+    named: Vec<(String, PathBuf)>,
+    /// A directory and its fallback.
+    site: Option<(PathBuf, Option<String>)>,
+    /// Settings and secrets, which are left out of every directory.
+    private: Vec<PathBuf>,
+}
+
+/// The files, read.
+#[derive(Default)]
+pub(super) struct Packed {
+    pub(super) layers: Vec<FileLayer>,
+    pub(super) roles: FileRoles,
+    pub(super) warnings: Vec<String>,
+    /// The user's files and directories that were read.
+    pub(super) inputs: Vec<PathBuf>,
+}
+
+impl Files {
+    pub(super) fn of_project(project: &Project) -> Self {
+        let (file, dir) = (&project.file, Path::new(".").join(&project.directory));
+        let inside = |path: &PathBuf| dir.join(path).components().collect::<PathBuf>();
+        let settings = file.env_files.iter().chain(&file.runtime_config_file);
+        let migrations = file.migrations.iter().map(|(_, folder)| folder);
+        let named = file.files.iter();
+        Self {
+            built: file.adapter.map(|_| adapter::Output::of(&dir)),
+            named: Vec::from_iter(named.map(|(path, from)| (path.clone(), inside(from)))),
+            site: (file.site.as_ref()).map(|site| (inside(&site.directory), site.fallback.clone())),
+            private: (settings.chain(migrations).chain([&FILE.into()]).map(inside)).collect(),
+        }
+    }
+
+    /// A directory without an `euston.toml`.
+    ///
+    /// # Errors
+    /// If it holds the sources of a site, not the site.
+    pub(super) fn of_site(dir: &Path) -> anyhow::Result<Self> {
+        let package = std::fs::read(dir.join("package.json")).unwrap_or_default();
+        let package = package
+            .strip_prefix("\u{feff}".as_bytes())
+            .unwrap_or(&package);
+        let package: serde_json::Value = serde_json::from_slice(package).unwrap_or_default();
+        ensure!(
+            package["scripts"]["build"].is_null(),
+            "its package.json has a build; run `euston init` there, or name the directory that the build writes"
+        );
+        Ok(Self {
+            site: Some((dir.to_owned(), None)),
+            ..Self::default()
+        })
+    }
+
+    /// Also leaves these files out.
+    pub(super) fn without(mut self, paths: impl IntoIterator<Item = PathBuf>) -> Self {
+        self.private.extend(paths);
+        self
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.built.is_none() && self.named.is_empty() && self.site.is_none()
+    }
+
+    pub(super) fn has_site(&self) -> bool {
+        self.site.is_some()
+    }
+
+    /// Each directory is a layer, so that a deployment uploads only those that changed. Blocks.
+    pub(super) fn pack(&self, has_program: bool) -> anyhow::Result<Packed> {
+        ensure!(
+            has_program || self.named.is_empty(),
+            "[files] requires a guest that reads them; a site's files belong in its directory"
+        );
+        let (mut packed, mut lister) = (Packed::default(), Lister::default());
+        if let Some(built) = &self.built {
+            packed.add_built(built, &mut lister)?;
+        }
+        lister.private = self
+            .private
+            .iter()
+            .flat_map(|path| path.canonicalize())
+            .collect();
+        for (path, from) in &self.named {
+            let added = packed.add_named(path, from, &mut lister);
+            added.with_context(|| format!("[files] {path:?}"))?;
+        }
+        if let Some((dir, fallback)) = &self.site {
+            packed.add_site(dir, fallback.as_deref(), has_program, &mut lister)?;
+        }
+        ensure!(
+            packed.roles.read_only.len() <= READ_ONLY_MAX,
+            "an image can have {READ_ONLY_MAX} directories; name a common parent in [files]"
+        );
+        packed.warnings.extend(lister.warnings);
+        Ok(packed)
+    }
+}
+
+impl Packed {
+    fn add_built(&mut self, built: &adapter::Output, lister: &mut Lister) -> anyhow::Result<()> {
+        let none = |_: &OsStr| false;
+        if built.shared.exists() {
+            let dirs = std::fs::read_dir(&built.shared)?.map(|dir| Ok(dir?.file_name()));
+            let mut names = dirs.collect::<std::io::Result<Vec<_>>>()?;
+            names.sort();
+            for name in names {
+                let entries = lister.list(&built.shared.join(&name), none)?;
+                self.add_layer(Path::new(&name), &entries, true)?;
+                self.roles.read_only.push(format!("/{}", name.display()));
+            }
+        }
+        if built.files.exists() {
+            self.add_layer(Path::new(""), &lister.list(&built.files, none)?, true)?;
+        }
+        Ok(())
+    }
+
+    fn add_named(&mut self, path: &str, from: &Path, lister: &mut Lister) -> anyhow::Result<()> {
+        let inner = Path::new(path.trim_start_matches('/'));
+        let metadata = from.metadata();
+        let metadata = metadata.with_context(|| format!("cannot read {}", from.display()))?;
+        self.inputs.push(from.to_owned());
+        if metadata.is_dir() {
+            let entries = lister.list(from, is_hidden)?;
+            self.add_layer(inner, &entries, true)?;
+            self.inputs.extend(entries.into_iter().map(|one| one.path));
+            if path != "/" && !self.roles.read_only.iter().any(|known| known == path) {
+                self.roles.read_only.push(path.to_owned());
+            }
+            return Ok(());
+        }
+        ensure!(metadata.is_file(), "{} is not a file", from.display());
+        ensure!(path != "/", "a file needs its name in the image");
+        lister.count(from, metadata.len())?;
+        let mut layer = FileLayer::new(true);
+        let added = layer.add_file(inner, from);
+        added.with_context(|| format!("cannot read {}", from.display()))?;
+        self.layers.push(layer);
+        Ok(())
+    }
+
+    fn add_site(
+        &mut self,
+        dir: &Path,
+        fallback: Option<&str>,
+        has_program: bool,
+        lister: &mut Lister,
+    ) -> anyhow::Result<()> {
+        let entries = lister.list(dir, is_hidden)?;
+        let files = || entries.iter().filter(|entry| !entry.is_dir);
+        let has = |name: &str| files().any(|entry| entry.name == Path::new(name));
+        if let Some(fallback) = fallback.filter(|name| !has(name)) {
+            bail!("static.fallback: {} has no {fallback}", dir.display());
+        }
+        ensure!(
+            has_program || files().next().is_some(),
+            "{} has no file to serve",
+            dir.display()
+        );
+        if !has_program && fallback.is_none() && !has(INDEX_PAGE) {
+            let warning = format!("{} has no {INDEX_PAGE}, so / gets a 404", dir.display());
+            self.warnings.push(warning);
+        }
+        if has_program && dir.join(FILE).exists() {
+            let warning = "static.directory is the project itself, so its source code is published";
+            self.warnings.push(warning.to_owned());
+        }
+        self.add_layer(Path::new(SITE_DIRECTORY), &entries, false)?;
+        self.inputs.push(dir.to_owned());
+        self.inputs.extend(entries.into_iter().map(|one| one.path));
+        self.roles.site = Some(SiteSettings {
+            fallback: fallback.map(str::to_owned),
+        });
+        Ok(())
+    }
+
+    /// Guests' own file servers derive entity tags from the times of files.
+    fn add_layer(&mut self, at: &Path, entries: &[Entry], keeps_times: bool) -> anyhow::Result<()> {
+        let mut layer = FileLayer::new(keeps_times);
+        if at != Path::new("") {
+            layer.add_directory(at)?;
+        }
+        for Entry { name, path, is_dir } in entries {
+            let added = match is_dir {
+                true => layer.add_directory(&at.join(name)),
+                false => layer.add_file(&at.join(name), path),
+            };
+            added.with_context(|| format!("cannot read {}", path.display()))?;
+        }
+        self.layers.push(layer);
+        Ok(())
+    }
+}

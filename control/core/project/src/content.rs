@@ -1,0 +1,112 @@
+//! The keys that say what goes into the image: `build.adapter`, `[files]` and `[static]`.
+
+use std::path::{Component, Path, PathBuf};
+
+use crate::reader::{Invalid, Reader};
+use crate::values;
+
+/// A library that the binary carries, which builds a project of one language.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Adapter {
+    /// An ASGI or WSGI application.
+    Python,
+    /// A `fetch` handler or a Node.js server, also in JavaScript.
+    Typescript,
+}
+
+impl Adapter {
+    /// Its value of `build.adapter`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Python => "python",
+            Self::Typescript => "typescript",
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let mut all = [Self::Python, Self::Typescript].into_iter();
+        all.find(|adapter| adapter.name() == text)
+            .ok_or_else(|| "expected python or typescript (also for JavaScript)".to_owned())
+    }
+}
+
+/// A directory whose files the node serves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Site {
+    /// Relative to `euston.toml`.
+    pub directory: PathBuf,
+    /// The file for pages that do not exist, relative to the directory.
+    pub fallback: Option<String>,
+}
+
+impl Site {
+    pub(crate) fn read(keys: &mut Reader) -> Result<Option<Self>, Invalid> {
+        let directory = keys.string("static.directory", values::path)?;
+        let fallback = keys.string("static.fallback", |text| {
+            let file = shortest(text).filter(|file| !file.is_empty());
+            file.ok_or_else(|| "expected a file of the directory, such as index.html".to_owned())
+        })?;
+        Ok(directory.map(|directory| Self {
+            directory,
+            fallback,
+        }))
+    }
+}
+
+/// An absolute path in the image, and the project's file or directory.
+pub(crate) fn file(path: &str, source: &str) -> Result<(String, PathBuf), String> {
+    let inner = shortest(path).filter(|_| path.starts_with('/'));
+    let inner = inner.ok_or("expected \"/PATH\" = \"FILE OR DIRECTORY\"")?;
+    if Path::new(&inner).starts_with(".euston") {
+        return Err("/.euston is reserved".to_owned());
+    }
+    Ok((format!("/{inner}"), values::path(source)?))
+}
+
+/// The path without `.` and extra slashes; `None` if it has `..`.
+fn shortest(path: &str) -> Option<String> {
+    let mut names = Vec::new();
+    for component in Path::new(path).components() {
+        match component {
+            Component::Normal(name) => names.push(name.to_str()?),
+            Component::ParentDir => return None,
+            _ => {}
+        }
+    }
+    Some(names.join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Settings;
+
+    #[test]
+    fn paths_are_normalised_and_incomplete_settings_are_refused() {
+        let text = "files.'//a/./b/' = 'c'\nstatic = {directory = 'd', fallback = '/e.html'}";
+        let file = Settings::parse(text).unwrap();
+        assert_eq!(file.files, [("/a/b".to_owned(), "c".into())]);
+        assert_eq!(file.site.unwrap().fallback.unwrap(), "e.html");
+        for (text, message) in [
+            ("files.a = 'b'", "expected \"/PATH\""),
+            ("files.'/a/../b' = 'b'", "expected \"/PATH\""),
+            ("files.'/.euston/static' = 'b'", "reserved"),
+            ("files = {'/a' = 'b', '/a/' = 'c'}", "/a is named twice"),
+            ("[static]", "requires `directory`"),
+            ("static.fallback = 'a'", "requires `directory`"),
+            ("static.dir = 'a'", "did you mean `directory`?"),
+            ("static = {directory = 'a', fallback = '../b'}", "a file of"),
+            ("build.adapter = 'go'", "python or typescript"),
+            ("build.adapter = 'python'", "requires `entry`"),
+            ("build.entry = 'a.py'", "requires `adapter`"),
+            (
+                "source = 'a.wasm'\nbuild = {adapter = 'python', entry = 'a.py'}",
+                "cannot be combined with `source`",
+            ),
+        ] {
+            let error = Settings::parse(text).unwrap_err();
+            assert!(error.message.contains(message), "{text}: {error}");
+        }
+    }
+}
