@@ -7,7 +7,7 @@ const PLACEHOLDER: &str = "project-name";
 pub(super) enum Template {
     /// Spin's SDK, built with Cargo
     Rust,
-    /// Hono, built with npm and jco
+    /// Hono, built with Node.js
     Typescript,
     /// Spin's SDK, built with componentize-py
     Python,
@@ -28,7 +28,7 @@ impl Template {
         let files: &[(&str, &str)] = match self {
             Self::Rust => embed!("rust": "src/lib.rs", "Cargo.toml", ".gitignore", "euston.toml"),
             Self::Typescript => embed!(
-                "typescript": "src/index.ts", "src/host.ts", "wit/world.wit", "package.json", "tsconfig.json", "rolldown.config.mjs", ".gitignore", "euston.toml"
+                "typescript": "src/index.ts", "src/index.test.ts", "package.json", "tsconfig.json", ".gitignore", "euston.toml"
             ),
             Self::Python => {
                 embed!("python": "src/app.py", "requirements.txt", "build.sh", ".gitignore", "euston.toml")

@@ -1,16 +1,16 @@
+import { db } from "euston";
 import { Hono } from "hono";
-import { query, serve } from "./host";
 
-const app = new Hono<{ Bindings: Record<string, string> }>();
+const app = new Hono();
 
-app.get("/", (c) => c.text(`${c.env.GREETING}, world!\n`));
+app.get("/", (c) => c.text(`${process.env.GREETING}, world!\n`));
 
 // All replicas share the database, and it outlives them.
 app.post("/visits", (c) => {
-  const sql = "INSERT INTO counters VALUES (?, 1) ON CONFLICT DO UPDATE SET count = count + 1 RETURNING count";
-  const [{ count }] = query(sql, "visits");
+  const sql = "INSERT INTO counters (name, count) VALUES (?, 1) ON CONFLICT DO UPDATE SET count = count + 1 RETURNING count";
+  const [{ count }] = db.query<{ count: number }>(sql, "visits");
   console.log(`counted visit ${count}`);
   return c.text(`Visit ${count}\n`);
 });
 
-export const incomingHandler = serve(app);
+export default app;
