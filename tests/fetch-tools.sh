@@ -17,4 +17,8 @@ for tool in nextest kubectl etcd databases clients s3 pebble oidc prometheus bro
 done
 prepare tests/fetch-toolchains.sh all
 prepare wasm-examples/languages/build.sh c go assemblyscript javascript python spin_python
+prepare tests/frameworks/rust/fetch.sh
+for language in python typescript; do
+    prepare "tests/frameworks/$language/fetch.sh" "$PWD/target/tools/frameworks/$language"
+done
 exit "$status"

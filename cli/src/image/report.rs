@@ -200,7 +200,10 @@ impl Report {
                 binary.world.as_deref().unwrap_or("none that nodes can run"),
             );
         }
-        text.field("Size", &output::size(*size));
+        match (&self.guest.binary, spin) {
+            (None, None) if verdict.runnable => text.field("Kind", "static site"),
+            _ => text.field("Size", &output::size(*size)),
+        }
         if let Some(Compiled { bytes, nodes }) = &self.compiled {
             text.field(
                 "Compiled",
