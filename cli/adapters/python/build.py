@@ -1,4 +1,8 @@
-"""Builds the project in the working directory into .euston/build. Usage: build.py FILE[:ATTRIBUTE]"""
+"""Builds the project in the working directory into .euston/build.
+
+    build.py FILE[:ATTRIBUTE]
+    build.py --fetch            only fills the cache, for later builds with UV_OFFLINE=1
+"""
 
 import sys
 

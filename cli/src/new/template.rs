@@ -31,7 +31,7 @@ impl Template {
                 "typescript": "src/index.ts", "src/index.test.ts", "package.json", "tsconfig.json", ".gitignore", "euston.toml"
             ),
             Self::Python => {
-                embed!("python": "src/app.py", "requirements.txt", "build.sh", ".gitignore", "euston.toml")
+                embed!("python": "src/app.py", "tests/test_app.py", "requirements.txt", "pytest.ini", ".gitignore", "euston.toml")
             }
         };
         let files = files.iter();

@@ -8,6 +8,7 @@ cannot call Python functions.
 from __future__ import annotations
 
 import contextlib
+import datetime
 import functools
 import itertools
 import sqlite3
@@ -16,7 +17,6 @@ from sqlite3 import (
     Binary,
     DatabaseError,
     DataError,
-    Date,
     Error,
     IntegrityError,
     InterfaceError,
@@ -25,8 +25,6 @@ from sqlite3 import (
     OperationalError,
     ProgrammingError,
     Row,
-    Time,
-    Timestamp,
     Warning,
     sqlite_version,
     sqlite_version_info,
@@ -37,12 +35,13 @@ from ._backend import Rows, Session, Value, current, integer, text
 from ._sql import WRITES, Statement, analyze, split
 
 __all__ = [
-    *("Binary", "Connection", "Cursor", "DataError", "DatabaseError", "Date", "Error", "IntegrityError", "InterfaceError"),
-    *("InternalError", "NotSupportedError", "OperationalError", "ProgrammingError", "Row", "Time", "Timestamp", "Warning"),
-    *("apilevel", "connect", "paramstyle", "sqlite_version", "sqlite_version_info", "threadsafety"),
+    "Binary", "Connection", "Cursor", "DataError", "DatabaseError", "Error", "IntegrityError", "InterfaceError",
+    "InternalError", "NotSupportedError", "OperationalError", "ProgrammingError", "Row", "Warning",
+    "apilevel", "connect", "paramstyle", "sqlite_version", "sqlite_version_info", "threadsafety",
 ]
 
 apilevel, threadsafety, paramstyle = "2.0", 1, "qmark"
+Date, Time, Timestamp = datetime.date, datetime.time, datetime.datetime
 
 Parameters = Union[Sequence[Any], Mapping[str, Any]]
 Description = tuple[tuple[str, None, None, None, None, None, None], ...]

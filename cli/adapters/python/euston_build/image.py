@@ -31,7 +31,6 @@ STATE = Path(".euston", "python-state")
 
 
 def build(toolchain: Toolchain, entry: Entry) -> None:
-    STATE.mkdir(parents=True, exist_ok=True)
     settings = read_toml(Path("euston.toml"))
     listing = list_files(Path(), settings.get("env-files", []))
     added = settings.get("files", {})
@@ -39,16 +38,11 @@ def build(toolchain: Toolchain, entry: Entry) -> None:
         if f"/0/{path}" not in added:
             warn(f'{path} is not in the image, because {reason}. To add it, write "/0/{path}" = "{path}" under [files]')
 
-    resolved = resolve(toolchain, STATE)
-    sdk = next((package for package in resolved if package.name == "spin-sdk"), None)
-    if sdk and sdk.version != SPIN_SDK:
-        warn(f"the image has spin-sdk {SPIN_SDK} instead of {sdk.version}, because the adapter is built on it")
-    wanted = [one for one in resolved if one is not sdk and packages.local_directory(one, STATE) != Path.cwd()]
-    library, entries = prepare(toolchain, wanted)
-
+    library, entries, has_sdk = fetch(toolchain)
     variables = sorted(filter(None, os.environ.get("EUSTON_VARIABLES", "").split(",")))
-    task = {"entry": asdict(entry), "variables": variables, "added_files": sorted(added), "spin_sdk": bool(sdk)}
-    digest = fingerprint([task, [str(path) for path in (library, *entries, *listing.directories)]], listing)
+    task = {"entry": asdict(entry), "variables": variables, "added_files": sorted(added), "spin_sdk": has_sdk}
+    base = fingerprint([task, library, entries], [ADAPTER / "world.wit", *sorted(ADAPTER.glob("euston*/**/*.py"))])
+    digest = fingerprint([base, listing.directories], listing.files)
     stamp = STATE / "build.json"
     previous = json.loads(stamp.read_text()) if stamp.is_file() else {}
     if previous.get("digest") == digest and (BUILD / "app.wasm").is_file():
@@ -60,15 +54,26 @@ def build(toolchain: Toolchain, entry: Entry) -> None:
         for directory in entries:
             link_tree(directory, BUILD / "shared" / "1")
         copy_library(BUILD / "shared" / "2")
-        warnings = snapshot(toolchain, task, listing)
+        warnings = snapshot(toolchain, task, listing, base)
         stamp.write_text(json.dumps({"digest": digest, "warnings": warnings}))
     for warning in warnings:
         warn(warning)
 
 
-def fingerprint(inputs: object, listing: Listing) -> str:
-    digest = hashlib.sha256(json.dumps(inputs).encode())
-    for path in [*listing.files, ADAPTER / "world.wit", *sorted(ADAPTER.glob("euston*/**/*.py"))]:
+def fetch(toolchain: Toolchain) -> tuple[Path, list[Path], bool]:
+    """Returns the results of `prepare`, and whether the project requires Spin's SDK."""
+    STATE.mkdir(parents=True, exist_ok=True)
+    resolved = resolve(toolchain, STATE)
+    sdk = next((package for package in resolved if package.name == "spin-sdk"), None)
+    if sdk and sdk.version != SPIN_SDK:
+        warn(f"the image has spin-sdk {SPIN_SDK} instead of {sdk.version}, because the adapter is built on it")
+    wanted = [one for one in resolved if one is not sdk and packages.local_directory(one, STATE) != Path.cwd()]
+    return (*prepare(toolchain, wanted), bool(sdk))
+
+
+def fingerprint(inputs: object, files: list[Path]) -> str:
+    digest = hashlib.sha256(json.dumps(inputs, default=str).encode())
+    for path in files:
         digest.update(os.fsencode(path) + b"\0" + hashlib.sha256(path.read_bytes()).digest())
     return digest.hexdigest()
 
@@ -98,8 +103,8 @@ def prepare(toolchain: Toolchain, wanted: list[Package]) -> tuple[Path, list[Pat
     return library, entries
 
 
-def snapshot(toolchain: Toolchain, task: dict[str, Any], listing: Listing) -> list[str]:
-    """Writes app.wasm and the project's files, and returns the warnings."""
+def snapshot(toolchain: Toolchain, task: dict[str, Any], listing: Listing, base: str) -> list[str]:
+    """Writes app.wasm and the project's files, and returns the warnings. `base` identifies all inputs but the project."""
     mounts = (BUILD / "files" / "0", BUILD / "shared" / "1", BUILD / "shared" / "2")
 
     def run(extra: dict[str, Any]) -> dict[str, Any]:
@@ -110,8 +115,24 @@ def snapshot(toolchain: Toolchain, task: dict[str, Any], listing: Listing) -> li
     report = run({})
     warnings: list[str] = report["warnings"]
     if not report.get("done"):
-        say("Importing only its packages")
-        warnings += run({"preload": report["preload"]})["warnings"]
+        # This snapshot has none of the project's code, so most changes keep it, and nodes need not compile it again.
+        kept = STATE / "packages.wasm"
+        stamp, digest = kept.with_suffix(".json"), fingerprint([base, sorted(set(report["preload"]))], [])
+        previous = json.loads(stamp.read_text()) if stamp.is_file() and kept.is_file() else {}
+        if previous.get("digest") != digest:
+            say("Importing only its packages")
+            stamp.unlink(missing_ok=True)
+            previous = {"digest": digest, "warnings": run({"preload": report["preload"]})["warnings"]}
+            shutil.copy(BUILD / "app.wasm", kept)
+            stamp.write_text(json.dumps(previous))
+        shutil.copy(kept, BUILD / "app.wasm")
+        warnings += previous["warnings"]
+        # The import may have written files. Only its bytecode is kept.
+        own = {mounts[0] / path for path in listing.files}
+        for path in [path for path in mounts[0].rglob("*") if path.is_file() and path not in own and path.suffix != ".pyc"]:
+            path.unlink()
+        for path in listing.files:
+            shutil.copy2(path, mounts[0] / path)
     (BUILD / "files" / "tmp").mkdir(exist_ok=True)
     return warnings
 

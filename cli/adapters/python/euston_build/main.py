@@ -13,12 +13,15 @@ def main(arguments: list[str]) -> int:
     try:
         if len(arguments) != 1:
             raise BuildError("expected one argument, such as src/app.py:app")
-        entry = parse_entry(arguments[0], Path())
+        entry = None if arguments[0] == "--fetch" else parse_entry(arguments[0], Path())
         toolchain = Toolchain()
         # This module needs the toolchain's libraries.
-        from .image import build
+        from . import image
 
-        build(toolchain, entry)
+        if entry:
+            image.build(toolchain, entry)
+        else:
+            image.fetch(toolchain)
     except (BuildError, OSError) as error:
         say(f"error: {error}")
         return 1

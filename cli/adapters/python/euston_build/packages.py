@@ -55,7 +55,7 @@ def local_directory(package: Package, state: Path) -> Path | None:
 def fetch_all(toolchain: Toolchain, targets: list[tuple[Package, Path]], state: Path) -> None:
     """Installs each package into its directory. Fails with the names of all that cannot work."""
     with ThreadPoolExecutor(DOWNLOADS_AT_ONCE) as pool:
-        list(pool.map(lambda pair: fetch(toolchain, *pair, state), targets))
+        list(pool.map(lambda pair: fetch(toolchain, pair[0], pair[1], state), targets))
     native = [package for package, target in targets if not reduce(package, target)]
     names = [f"{package.name} {package.version}" for package in native if package.name != "pydantic-core"]
     if names:

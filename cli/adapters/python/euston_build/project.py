@@ -35,13 +35,14 @@ def parse_entry(text: str, project: Path) -> Entry:
     root = file.parent
     source = (project / file).read_text(encoding="utf-8", errors="replace")
     # A package needs no __init__.py, so the file's imports also tell where its name begins.
-    for directory in list(file.parents)[:-1]:
-        dots = len(file.parts) - len(directory.parts)
-        is_imported = re.search(rf"^\s*(from\s+\.{{{dots}}}|(from|import)\s+{re.escape(directory.name)}\.)", source, re.MULTILINE)
-        has_init = directory == root and (project / directory / "__init__.py").is_file()
-        if (is_imported or has_init) and not (project / directory / directory.name).is_dir():
-            root = directory.parent
-        elif has_init and file.stem == "__init__":
+    for dots, directory in enumerate(list(file.parents)[:-1], start=1):
+        path = project / directory
+        pattern = rf"from\s+\.{{{dots}}}"
+        # Otherwise the name may mean what is inside.
+        if not ((path / path.name).is_dir() or (path / f"{path.name}.py").is_file()):
+            pattern += rf"|(from|import)\s+{re.escape(path.name)}\b"
+        has_init = directory == root and (path / "__init__.py").is_file() and not (path / path.name / "__init__.py").is_file()
+        if has_init or re.search(rf"^\s*({pattern})", source, re.MULTILINE):
             root = directory.parent
     parts = file.relative_to(root).with_suffix("").parts
     module = ".".join(parts[:-1] if parts[-1] == "__init__" and len(parts) > 1 else parts)

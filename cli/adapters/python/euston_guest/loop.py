@@ -10,9 +10,10 @@ from asyncio import events, tasks
 from collections import deque
 from collections.abc import Awaitable, Callable
 from contextvars import Context, ContextVar
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn, TypeVar, TypeVarTuple
 
 T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
 
 # The request for which code runs. None for imports, and for the lifespan and its tasks.
 REQUEST: ContextVar[object] = ContextVar("euston.request", default=None)
@@ -75,7 +76,7 @@ class BlockingLoop(asyncio.BaseEventLoop):
     def set_default_executor(self, executor: Any) -> None:
         """Every executor runs its work inline."""
 
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> "asyncio.Future[T]":
+    def run_in_executor(self, executor: Any, func: Callable[[*Arguments], T], *args: *Arguments) -> "asyncio.Future[T]":
         future: asyncio.Future[T] = self.create_future()
         try:
             future.set_result(call_inline(func, *args))
