@@ -43,7 +43,6 @@ pub struct EventLog {
     files: EventFiles,
     free_bytes: Arc<AtomicU64>,
     writer: Writer,
-    control: Option<Store>,
 }
 
 /// Reads files, with every change that [`EventLog::commit`] has returned for.
@@ -95,7 +94,6 @@ impl EventLog {
             files: EventFiles(store),
             free_bytes,
             writer,
-            control: control.cloned(),
         })
     }
 
@@ -111,16 +109,6 @@ impl EventLog {
             (name.into_owned(), record.value)
         });
         Ok(named.collect())
-    }
-
-    /// Returns a function for the lowest feature level of the servers, any of which may be the next writer.
-    pub fn feature_level(&self) -> impl Fn() -> u32 + Send + use<> {
-        let control = self.control.clone();
-        move || {
-            control
-                .as_ref()
-                .map_or(raft_store::FEATURE_LEVEL, Store::feature_level)
-        }
     }
 
     /// A handle for reading.

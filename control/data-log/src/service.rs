@@ -22,7 +22,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::catalog::Catalog;
-use crate::damage::Known;
+use crate::damage::{Known, Subjects};
 use crate::decide::history::Recorder;
 use crate::decide::{self, Capacity, Transaction, blobs, removal, sqlite, uploads};
 use crate::events::EventLog;
@@ -60,6 +60,8 @@ struct Inner {
     metrics: Metrics,
     scrub: Arc<Scrub>,
     subjects: std::sync::Mutex<Known>,
+    /// Of the files whose damage was known when the latest backup began.
+    subjects_at_backup: std::sync::Mutex<Subjects>,
     shortened: Arc<Shortened>,
     recent: Recent,
 }
@@ -152,6 +154,7 @@ impl Service {
             shortened,
             recent: Recent::default(),
             subjects: std::sync::Mutex::default(),
+            subjects_at_backup: std::sync::Mutex::default(),
         }))
     }
 
@@ -507,12 +510,25 @@ impl Service {
         EventLog::open(store, self.0.control.as_ref(), self.0.free_bytes.clone()).await
     }
 
+    /// Whether every server has this feature level; `None` if that depends on one that has not reported its level.
+    pub fn servers_have_level(&self, level: u32) -> Option<bool> {
+        let Some(control) = &self.0.control else {
+            return Some(true);
+        };
+        let mut statuses = control.member_statuses().into_iter();
+        match statuses.any(|one| one.version.is_some() && one.feature_level < level) {
+            true => Some(false),
+            false => (control.feature_level() >= level).then_some(true),
+        }
+    }
+
     /// The whole log as of one moment, for [`crate::restore`]; `None` if the cluster has none.
     pub async fn backup(&self) -> Result<Option<Backup>, Error> {
         let Some(store) = self.store_if_created().await? else {
             return Ok(None);
         };
         log::barrier(&store).await?;
+        self.remember_damage(&store)?;
         Ok(Some(store.backup()))
     }
 

@@ -13,7 +13,7 @@ use euston_events::config::{
 use euston_events::link::{
     self, DispatcherFrame, DispatcherMessage, NodeFrame, NodeMessage, Outbox, Published, ToNode,
 };
-use euston_events::{Event, Refusal, RefusalKind};
+use euston_events::{DELAY_ATTRIBUTE, Event, Refusal, RefusalKind};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, broadcast, oneshot};
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::engine::{self, Config, Disposal, Engine, Output, Producer, ReadId, Settings};
 use crate::policy::millis;
-use crate::records::{Entry, Part};
+use crate::records::{DELAYS_SINCE_FEATURE_LEVEL, Entry, Part};
 use crate::subjects::Subjects;
 
 /// How long a request waits for the dispatcher to load, and then for its commit.
@@ -118,11 +118,12 @@ impl State {
             match output {
                 Output::Respond(waiter, result) => waiter.respond(result),
                 Output::Read(id, parts) => self.reads.push((id, parts)),
-                Output::Deliver(link, deliver, role) => {
+                Output::Deliver(link, deliver, role, may_batch) => {
                     let namespace = deliver.namespace.clone();
                     let (id, mut frame) = (deliver.id, DispatcherMessage::default());
                     frame.frame = Some(DispatcherFrame::Deliver(deliver));
                     frame.set_role(role);
+                    frame.may_batch_result = may_batch;
                     if !self
                         .links
                         .get(&link)
@@ -140,6 +141,21 @@ impl State {
                 }
             }
         }
+    }
+}
+
+pub(crate) fn can_delay(data: &Service) -> Option<bool> {
+    data.servers_have_level(DELAYS_SINCE_FEATURE_LEVEL)
+}
+
+/// For any server that accepts an event, because a leader of an earlier release would ignore its delay.
+///
+/// # Errors
+/// If the event has a delay, and such a server is a member.
+pub fn check_delay(data: &Service, event: &Event) -> Result<(), Refusal> {
+    match event.get(DELAY_ATTRIBUTE).and_then(|_| can_delay(data)) {
+        Some(false) => Err(engine::no_delays()),
+        _ => Ok(()),
     }
 }
 
@@ -267,7 +283,9 @@ impl Dispatcher {
         wire: impl AsyncRead + AsyncWrite + Send,
         replaced: &Notify,
     ) -> io::Result<()> {
-        let outbox = Arc::new(Outbox::default());
+        let (outbox, mut greeting) = (Arc::new(Outbox::default()), DispatcherMessage::default());
+        greeting.reads_delays = true;
+        outbox.send(&greeting);
         let link = self.0.update(|state| {
             state.last_link += 1;
             let link = state.last_link;

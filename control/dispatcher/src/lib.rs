@@ -23,5 +23,5 @@ mod records;
 mod run;
 mod subjects;
 
-pub use dispatcher::{Dispatcher, Placement};
+pub use dispatcher::{Dispatcher, Placement, check_delay};
 pub use metrics::Metrics;

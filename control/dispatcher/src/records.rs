@@ -28,12 +28,15 @@ pub(crate) struct SubscriptionRecord {
     /// The highest one that was enqueued.
     #[prost(uint64, tag = "4")]
     pub(crate) sequence: u64,
-    /// By the time for which each holds its entries.
+    /// By their keys in [`crate::delays::Delays`].
     #[prost(btree_map = "uint64, message", tag = "5")]
     pub(crate) delays: BTreeMap<u64, QueueRecord>,
-    /// Every server has been seen at [`DELAYS_SINCE_FEATURE_LEVEL`]. The level itself is unknown while one is down.
+    /// Every server was last seen at [`DELAYS_SINCE_FEATURE_LEVEL`] or above. The level itself is unknown while one is down.
     #[prost(bool, tag = "6")]
     pub(crate) can_delay: bool,
+    /// When the latest delivery began, for the rate limit.
+    #[prost(uint64, tag = "7")]
+    pub(crate) started_at: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -11,10 +11,9 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::dispatcher::{Dispatcher, Placement, Shared, State};
+use crate::dispatcher::{Dispatcher, Placement, Shared, State, can_delay};
 use crate::engine::Engine;
 use crate::metrics::Metrics;
-use crate::records::DELAYS_SINCE_FEATURE_LEVEL;
 
 /// Between attempts to load. A former leader has stopped by then, and does not take the log back.
 const LOAD_PAUSE: Duration = Duration::from_millis(500);
@@ -142,7 +141,7 @@ fn install(shared: &Shared, log: &EventLog) -> Result<(), Error> {
             engine.add_link(*link, node);
         }
         engine.free_bytes = log.free_bytes();
-        engine.can_delay |= log.feature_level()() >= DELAYS_SINCE_FEATURE_LEVEL;
+        engine.set_can_delay(can_delay(&shared.data));
         (state.engine, state.files) = (Some(engine), Some(log.files()));
         (state.problem, state.has_new_availability) = (None, true);
         shared.changed.notify_one();
@@ -167,16 +166,15 @@ fn unload(state: &mut State) {
 /// Returns when a stopping engine has settled.
 async fn serve(shared: &Arc<Shared>, log: &mut EventLog) -> Result<(), Error> {
     let (files, commit_due) = (log.files(), tokio::sync::Notify::new());
-    let feature_level = log.feature_level();
     tokio::select! {
         biased;
         ended = commit_when_due(shared, log, &commit_due) => ended,
         never = read_and_tick(shared, files, &commit_due) => match never {},
-        never = Box::pin(check_storage(shared, feature_level)) => match never {},
+        never = Box::pin(check_storage(shared)) => match never {},
     }
 }
 
-async fn check_storage(shared: &Shared, feature_level: impl Fn() -> u32) -> Infallible {
+async fn check_storage(shared: &Shared) -> Infallible {
     let mut failures = 0_u32;
     loop {
         let error = shared.data.position().await.err();
@@ -194,12 +192,10 @@ async fn check_storage(shared: &Shared, feature_level: impl Fn() -> u32) -> Infa
                 "no event is accepted until there is more free disk space on {full}"
             )),
         };
-        let can_delay = feature_level() >= DELAYS_SINCE_FEATURE_LEVEL;
+        let can_delay = can_delay(&shared.data);
+        with_engine(shared, |engine| engine.set_can_delay(can_delay));
         {
             let mut state = shared.state.lock();
-            if let Some(engine) = &mut state.engine {
-                engine.can_delay |= can_delay;
-            }
             if state.storage_problem != problem {
                 (state.storage_problem, state.has_new_availability) = (problem, true);
                 shared.changed.notify_one();

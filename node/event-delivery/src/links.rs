@@ -2,9 +2,9 @@
 
 use ahash::AHashMap;
 use euston_events::link::{FromNode, NodeFrame, Outbox, Publish, Published};
-use euston_events::{Refusal, RefusalKind, messaging};
+use euston_events::{DELAY_ATTRIBUTE, Refusal, RefusalKind, messaging};
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -43,6 +43,8 @@ struct Shared {
 #[derive(Default)]
 pub(crate) struct Link {
     pub(crate) outbox: Outbox,
+    /// See [`euston_events::link::DispatcherMessage::reads_delays`].
+    pub(crate) reads_delays: AtomicBool,
     /// The publishes that have no response yet.
     pending: Mutex<AHashMap<u64, oneshot::Sender<Option<Refusal>>>>,
 }
@@ -131,6 +133,7 @@ impl Links {
         let id = self.0.next_id.fetch_add(1, Relaxed);
         let delivery = origin.as_ref().map(|origin| origin.delivery);
         let namespace = publish.from_namespace.clone();
+        let is_delayed = publish.event.get(DELAY_ATTRIBUTE).is_some();
         let frame = NodeFrame::Publish(Publish {
             id,
             delivery,
@@ -147,7 +150,13 @@ impl Links {
                     self.connected().await;
                     continue;
                 };
-                match link.publish(id, &namespace, &frame).await {
+                // Repeated, because the first message of a new link may be on its way.
+                let result = match is_delayed && !link.reads_delays.load(Relaxed) {
+                    true => Err(RefusalKind::Unavailable
+                        .because("events cannot be delayed until the leader is upgraded")),
+                    false => link.publish(id, &namespace, &frame).await,
+                };
+                match result {
                     Err(refusal) if refusal.kind() == RefusalKind::Unavailable => {
                         last = Some(refusal)
                     }

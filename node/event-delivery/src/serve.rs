@@ -5,7 +5,9 @@ use crate::deliver::{self, Failure};
 use crate::ingress::Ingress;
 use crate::links::{Link, Links, Origin};
 use crate::node::Node;
-use euston_events::link::{self, Deliver, DispatcherFrame, DispatcherMessage, NodeMessage, Role};
+use euston_events::link::{
+    self, Deliver, DispatcherFrame, DispatcherMessage, NodeFrame, NodeMessage, Outbox, Role,
+};
 use euston_interfaces::policy::Capabilities;
 use euston_network::PodNet;
 use euston_network::sockets::Wire;
@@ -76,7 +78,7 @@ impl Events {
                     let delivery = perform(
                         self.net.clone(),
                         link.clone(),
-                        (deliver, message.role()),
+                        (deliver, message.role(), message.may_batch_result),
                         share,
                     );
                     tasks.spawn(ended.clone().run_until_cancelled_owned(delivery));
@@ -88,7 +90,7 @@ impl Events {
                     messaging.receive(frame);
                 }
             }
-            None => {}
+            None => _ = link.reads_delays.fetch_or(message.reads_delays, Relaxed),
         };
         let mut exchange = pin!(link::exchange(wire, &link.outbox, receive));
         let stopped = async {
@@ -133,7 +135,7 @@ impl Events {
 async fn perform(
     net: Arc<PodNet>,
     link: Arc<Link>,
-    (deliver, role): (Deliver, Role),
+    (deliver, role, may_batch): (Deliver, Role, bool),
     mut share: Share,
 ) {
     let origin = Origin {
@@ -142,8 +144,13 @@ async fn perform(
     };
     let result = deliver::attempt(&net, (&deliver, role), origin, &mut share).await;
     let frame = result.unwrap_or_else(|failure| failure.of(deliver.id));
+    let has_reply = matches!(&frame.frame, Some(NodeFrame::Delivered(one)) if one.reply.is_some());
+    let offer = match may_batch && !has_reply {
+        true => Outbox::offer_batched,
+        false => Outbox::offer_for,
+    };
     // A burst of large replies must not end the link. A link that makes no progress ends, and cancels this task.
-    while !link.outbox.offer_for(&deliver.namespace, &frame) {
+    while !offer(&link.outbox, &deliver.namespace, &frame) {
         sleep(CONGESTED_PAUSE).await;
     }
 }

@@ -5,10 +5,10 @@
 
 use async_trait::async_trait;
 use euston_events::link::{
-    self, Deliver, Delivered, DispatcherFrame, FromNode, NodeFrame, Outbox, Publish, Published,
-    ToNode,
+    self, Deliver, Delivered, DispatcherFrame, DispatcherMessage, FromNode, NodeFrame, Outbox,
+    Publish, Published, ToNode,
 };
-use euston_events::{BROKER_HOST, Event, MESSAGE_BYTES_MAX, RefusalKind};
+use euston_events::{BROKER_HOST, DELAY_ATTRIBUTE, Event, MESSAGE_BYTES_MAX, RefusalKind};
 use euston_events_node::{Events, Links, Node};
 use euston_interfaces::policy::Capabilities;
 use euston_network::netpolicy::PodIdentity;
@@ -223,6 +223,34 @@ async fn a_publish_waits_for_a_leader_and_is_repeated_on_the_next() {
         [publish.from_namespace, publish.namespace, publish.broker],
         ["shop", "shop", "default"]
     );
+    assert_eq!(response.await.unwrap().status(), 202);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_event_goes_only_to_a_dispatcher_that_reads_delays() {
+    let site = Site::new();
+    let mut dispatcher = site.link();
+    let post = || {
+        let (mut request, net) = (
+            Request::post(BROKER).body(full("")).unwrap(),
+            site.net.clone(),
+        );
+        let mut event = Event::new("1", "/", "t");
+        event.set(DELAY_ATTRIBUTE, "60");
+        *request.headers_mut() = event.to_http().0;
+        tokio::spawn(async move {
+            net.send(&caller(), request, SendOptions::default())
+                .await
+                .unwrap()
+        })
+    };
+    assert_eq!(post().await.unwrap().status(), 503);
+    assert!(dispatcher.frames.is_empty());
+    let (response, mut greeting) = (post(), DispatcherMessage::default());
+    sleep(Duration::from_secs(1)).await;
+    greeting.reads_delays = true;
+    dispatcher.outbox.send(&greeting);
+    dispatcher.respond(None).await;
     assert_eq!(response.await.unwrap().status(), 202);
 }
 

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use euston_client::ObjectKey;
+use euston_events::Filter;
 use euston_events::config::{self, Name, SubscriptionKey};
 use euston_knative::eventing::{Controls, Destination, GROUP, Kind, Reference, Spec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
@@ -15,7 +16,7 @@ use serde_json::Value;
 
 use super::subscriber::service_of;
 use crate::knative::conditions::Condition;
-use crate::release::WAITING;
+use crate::release::{WAITING, withheld_filters};
 
 pub(super) fn resource(kind: Kind) -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk(kind.group(), "v1", kind.name()))
@@ -55,6 +56,9 @@ pub(super) struct Object {
     pub(super) is_structured: bool,
     /// See [`WAITING`].
     pub(super) is_waiting: bool,
+    /// See [`config::Controls::withheld`].
+    #[serde(skip)]
+    pub(super) withheld: Vec<Filter>,
     /// Why it is invalid.
     #[serde(skip)]
     pub(super) problem: Option<String>,
@@ -142,6 +146,7 @@ impl Object {
         let mut value: Value = serde_json::from_str(text)?;
         let (spec, report) = Spec::read(kind, &value);
         let is_waiting = value["metadata"]["annotations"][WAITING] == "true";
+        let withheld = withheld_filters(&value);
         let mut metadata: ObjectMeta = euston_json::from_value(&value["metadata"].take())?;
         let (controls, delivery) = (
             Controls::read(kind, &metadata).0,
@@ -161,6 +166,7 @@ impl Object {
                 .is_some_and(|text| !text.is_empty()),
             is_structured: delivery["format"] == "json",
             is_waiting,
+            withheld,
             problem,
             status: Status::deserialize(&value["status"]).unwrap_or_default(),
         })

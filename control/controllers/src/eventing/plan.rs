@@ -68,6 +68,7 @@ impl<'a> Plan<'a> {
         controls.is_outgoing = own.is_outgoing;
         controls.is_draining = own.is_draining;
         controls.replaces.clone_from(&own.replaces);
+        controls.withheld.clone_from(&self.object.withheld);
         controls
     }
 

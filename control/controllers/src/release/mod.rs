@@ -4,6 +4,7 @@ mod order;
 mod plan;
 #[cfg(test)]
 mod tests;
+mod withheld;
 
 use std::sync::Arc;
 
@@ -21,6 +22,7 @@ use serde_json::{Value, json};
 
 pub(crate) use self::order::WAITING;
 use self::plan::{Live, Rollout};
+pub(crate) use self::withheld::withheld_filters;
 use crate::deployment::{is_restored, same_template};
 use crate::error::{Attempt, Error};
 use crate::informers::BY_CONTROLLER;

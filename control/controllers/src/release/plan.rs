@@ -8,6 +8,7 @@ use euston_knative::eventing::{DRAINING, HELD, OUTGOING, PAUSED, REPLACES};
 use serde_json::Value;
 
 use super::order::{self, NEXT_SUFFIX, SUCCESSOR, WAITING};
+use super::withheld;
 
 /// The rollout of the release whose declarations are wanted.
 #[derive(Clone, Copy)]
@@ -138,6 +139,12 @@ impl<'a> Planner<'a> {
         let mut object = before.clone();
         if Declaration::recorded(before).as_ref() != Some(declared) {
             declared.write(self.application, &mut object);
+        }
+        if let Some(live) = self.find(declared)
+            && live.declared.spec["filter"] != declared.spec["filter"]
+        {
+            let is_undone = self.rollout.is_rollback || live.has(HELD);
+            withheld::update(&mut object, declared, is_undone.then_some(&live.declared));
         }
         for flag in [DRAINING, HELD, OUTGOING] {
             annotate(&mut object, flag, flags.contains(&flag).then_some("true"));

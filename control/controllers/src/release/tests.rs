@@ -1,11 +1,13 @@
 //! Sequences of releases. One write is applied at a time, so every step is also one of a new leader.
 
 use euston_api::release::{Declaration, Kind};
+use euston_events::Filter;
 use euston_knative::eventing::{CONCURRENCY, DRAINING, HELD, OUTGOING, PAUSED, REPLACES};
 use serde_json::{Value, json};
 
 use super::order::WAITING;
 use super::plan::{Live, Rollout, plan};
+use super::withheld_filters;
 use crate::deployment::is_restored;
 
 /// From words of the form `NAME:TYPE:PATH[:CONCURRENCY]`.
@@ -310,4 +312,32 @@ fn a_pause_outlasts_a_new_name_or_filter_until_it_is_ended() {
         world.0[index]["metadata"]["annotations"][PAUSED] = json!("false");
         assert_eq!(world.deploy(new), resumed);
     }
+}
+
+#[test]
+fn a_trigger_withholds_the_types_of_undone_releases_until_they_return() {
+    let withheld = |world: &World| {
+        let of = |one| {
+            let filters = withheld_filters(one);
+            String::from_iter(filters.iter().filter_map(Filter::required_type))
+        };
+        Vec::from_iter(world.0.iter().map(of))
+    };
+    let mut world = World::default();
+    world.deploy("a:x:/");
+    world.deploy("a:y:/");
+    assert_eq!(withheld(&world), ["", ""]);
+    let rollback = Rollout {
+        is_complete: true,
+        is_rollback: true,
+    };
+    let after = world.run("a:x:/", rollback, &[]);
+    assert_eq!(after, "a:x:/ a.next:x:/+draining");
+    assert_eq!(withheld(&world), ["y", "y"]);
+    // The rollout of w fails.
+    world.settle("a:w:/", false, &[]);
+    world.deploy("a:z:/");
+    assert_eq!(withheld(&world), ["y", "wy"]);
+    world.deploy("a:y:/");
+    assert_eq!(withheld(&world), ["", "w"]);
 }

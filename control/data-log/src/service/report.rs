@@ -115,6 +115,15 @@ impl Service {
         store.files().map(|_| damage).map_err(file_error)
     }
 
+    /// Identifies the damaged files before a backup, during which they may be removed.
+    pub(super) fn remember_damage(&self, store: &Store) -> Result<(), Error> {
+        let files = damage::files(store).into_keys().collect();
+        let subjects = damage::subjects(&|range| store.read_local(range), files);
+        let remembered = self.0.subjects_at_backup.lock();
+        *remembered.unwrap_or_else(PoisonError::into_inner) = subjects.map_err(store_error)?;
+        Ok(())
+    }
+
     /// The data that is damaged in a [`Service::backup`] which has been read to its end.
     ///
     /// # Errors
@@ -126,15 +135,16 @@ impl Service {
         }
         let changed = || Error::Unavailable("damaged data was replaced during the backup".into());
         let store = self.running().ok_or_else(changed)?;
-        let subjects =
+        let mut subjects =
             damage::subjects(&|range| store.read_local(range), files).map_err(store_error)?;
-        let existing = store.files().map_err(file_error)?.sizes();
-        if existing
-            .filter(|(file, _)| subjects.contains_key(file))
-            .count()
-            < subjects.len()
-        {
-            return Err(changed());
+        let mut removed = BTreeSet::from_iter(subjects.keys().copied());
+        for (file, _) in store.files().map_err(file_error)?.sizes() {
+            removed.remove(&file);
+        }
+        let remembered = self.0.subjects_at_backup.lock();
+        let remembered = remembered.unwrap_or_else(PoisonError::into_inner);
+        for file in removed {
+            subjects.insert(file, remembered.get(&file).ok_or_else(changed)?.clone());
         }
         Ok(subjects.into_values().flatten().collect())
     }

@@ -246,6 +246,7 @@ async fn without_an_intact_copy_only_that_database_is_affected() {
         .await
         .unwrap();
     assert_eq!(joined.export(&lost).await, file);
+    let mut begun = restored.data.backup().await.unwrap().unwrap();
     restored
         .data
         .delete_if(&lost, async { Ok(true) })
@@ -254,6 +255,21 @@ async fn without_an_intact_copy_only_that_database_is_affected() {
     for server in [&first, &joined, &restored] {
         assert_eq!(server.data.health().unwrap().damage, []);
     }
+
+    for deleted in restored.data.deleted(None).await.unwrap() {
+        restored.data.purge(&deleted).await.unwrap();
+    }
+    until("the file is removed", async || {
+        (metric(&restored, "lost_files") == 0)
+            .then_some(())
+            .ok_or(())
+    })
+    .await;
+    begun.by_ref().for_each(|chunk| drop(chunk.unwrap()));
+    assert_eq!(
+        Vec::from_iter(restored.data.damaged_in(&begun).unwrap()),
+        subjects
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

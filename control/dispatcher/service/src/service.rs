@@ -9,7 +9,7 @@ use axum::handler::Handler;
 use axum::response::Response;
 use bytes::Bytes;
 use euston_apiserver::routes::{Access, Caller, Flow, Right, Route, Routes};
-use euston_dispatcher::Dispatcher;
+use euston_dispatcher::{Dispatcher, check_delay};
 use euston_events::config::{Kind, Name, SubscriptionKey};
 use euston_events::{Event, MESSAGE_BYTES_MAX, Refusal, RefusalKind};
 use euston_heartbeat::Group;
@@ -24,6 +24,7 @@ use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::dispatching::Events;
 use crate::operation::{Operation, acquire, refused};
 use crate::protocol::{LIST_MAX, resource};
 
@@ -44,6 +45,7 @@ static EVENT_BYTES: LazyLock<Pool> = LazyLock::new(|| Pool::new(128 << 20));
 
 struct Service {
     dispatcher: watch::Receiver<Option<Dispatcher>>,
+    data: euston_data_log::Service,
     group: Arc<dyn Group>,
     peers: HttpsClient,
 }
@@ -54,14 +56,11 @@ struct Options {
     limit: Option<u64>,
 }
 
-/// `dispatcher` is this server's, while it has one. `peers` is its client of the other servers.
-pub fn routes(
-    dispatcher: watch::Receiver<Option<Dispatcher>>,
-    group: Arc<dyn Group>,
-    peers: HttpsClient,
-) -> Routes {
+/// `peers` is this server's client of the other servers.
+pub fn routes(events: &Events, group: Arc<dyn Group>, peers: HttpsClient) -> Routes {
     let service = Arc::new(Service {
-        dispatcher,
+        dispatcher: events.current(),
+        data: events.data.clone(),
         group,
         peers,
     });
@@ -132,6 +131,7 @@ async fn try_send(
     let _permit = permit.map_err(|refusal| refused(&refusal))?;
     let event = read_event(head, body).await;
     let event = event.map_err(|refusal| refused(&refusal))?;
+    check_delay(&service.data, &event).map_err(|refusal| refused(&refusal))?;
     let operation = Operation::Send(object(caller), event);
     Ok(service.serve(caller, head, operation).await)
 }

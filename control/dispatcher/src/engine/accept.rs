@@ -116,10 +116,11 @@ impl<W> Engine<W> {
     pub(crate) fn publish(&mut self, from: Producer, broker: &Name, event: Event, waiter: W) {
         let accepted = self.admit(from, broker, &event);
         match accepted.and_then(|descent| self.route(broker, event, descent, 1)) {
-            Ok(tenant) => self
-                .steps
-                .queue(&tenant)
-                .push_back(Step::Then(Completion::Respond(waiter, 0))),
+            Ok(tenant) => {
+                let respond = Step::Then(Completion::Respond(waiter, 0));
+                self.steps.queue(&tenant).push_back(respond);
+                self.gathering.on_publish();
+            }
             Err(refusal) => {
                 if let Some(route) = self.routes.get_mut(broker) {
                     route.counts[1 + usize::from(refusal.kind() != RefusalKind::Full)] += 1;
@@ -286,17 +287,14 @@ impl<W> Engine<W> {
         let retentions = ids
             .iter()
             .filter_map(|id| Some(self.owner(*id)?.config.retention));
-        let why = match retentions.min() {
-            Some(max) if delay > millis(max) => format!(
+        match retentions.min() {
+            Some(max) if delay > millis(max) => Err(RefusalKind::Invalid.because(format!(
                 "the delay exceeds the Broker's retention time of {} s",
                 max.as_secs()
-            ),
-            _ if !self.can_delay => {
-                "events cannot be delayed until every server is upgraded".to_owned()
-            }
-            _ => return Ok(()),
-        };
-        Err(RefusalKind::Invalid.because(why))
+            ))),
+            _ if !self.can_delay => Err(no_delays()),
+            _ => Ok(()),
+        }
     }
 
     /// Admits an entry to a full Broker if it fits the reserves of its Triggers.
@@ -429,6 +427,10 @@ impl<W> Engine<W> {
 
 pub(crate) fn no_broker(broker: &Name) -> Refusal {
     RefusalKind::NotFound.because(format!("the Broker {broker} does not exist"))
+}
+
+pub(crate) fn no_delays() -> Refusal {
+    RefusalKind::Invalid.because("events cannot be delayed until every server is upgraded")
 }
 
 fn descent_of(event: &Event) -> Result<Descent, Refusal> {

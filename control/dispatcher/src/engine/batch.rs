@@ -108,7 +108,7 @@ impl<W> Engine<W> {
             Lane::DeadLetters => &mut backlog.dead_letters,
             Lane::Delay(hold) => backlog
                 .delays
-                .0
+                .queues
                 .entry(hold)
                 .or_insert_with(|| Queue::new(self.random.random())),
         };
@@ -151,7 +151,7 @@ impl<W> Engine<W> {
     pub(crate) fn next_commit(&self) -> Option<u64> {
         match self.dirty.front() {
             _ if self.committing.is_some() => None,
-            _ if self.steps.tenants() > 0 => Some(0),
+            _ if self.steps.tenants() > 0 => Some(self.gathering.next_commit()),
             Some(_) if self.is_stopping => Some(0),
             first => first.map(|(_, since)| since + RESULT_DELAY),
         }
@@ -187,6 +187,8 @@ impl<W> Engine<W> {
         for id in &selection.ids {
             self.save(*id, &mut changes);
         }
+        self.gathering
+            .begin_commit(self.now, self.steps.tenants() == 0);
         self.committing = Some((selection.ids.into_iter().collect(), completions));
         changes
     }
@@ -257,7 +259,7 @@ impl<W> Engine<W> {
         if is_deleted {
             backlog.events.clear();
             backlog.dead_letters.clear();
-            backlog.delays.0.values_mut().for_each(Queue::clear);
+            backlog.delays.queues.values_mut().for_each(Queue::clear);
         }
         let record = backlog.save(&mut changes.files, self.can_delay);
         let mut write = |name: String, record: Option<Vec<u8>>| {
@@ -289,12 +291,16 @@ impl<W> Engine<W> {
                 backlog.dead_letters.commit(0);
                 backlog
                     .delays
-                    .0
+                    .queues
                     .values_mut()
                     .for_each(|queue| queue.commit(0));
                 backlog.is_stored = true;
             }
         }
+        let responses = completions
+            .iter()
+            .filter(|one| matches!(one, Completion::Respond(..)));
+        self.gathering.end_commit(self.now, responses.count());
         for completion in completions {
             match completion {
                 Completion::Respond(waiter, count) => {

@@ -4,6 +4,7 @@ use super::batch::Completion;
 use super::subscription::Lane;
 use super::{Engine, Id, Output};
 use crate::delays::rounded_hold;
+use crate::pace::Start;
 use crate::records::{Entry, Envelope};
 
 /// Retries that wait in place, which needs no copy. Each enlarges the subscription's record and may keep a file.
@@ -38,6 +39,22 @@ impl<W> Engine<W> {
         Some(())
     }
 
+    /// Sets an active event aside. Its retention time continues.
+    pub(super) fn withhold(
+        &mut self,
+        id: Id,
+        (offset, start): (u64, Start),
+        mut envelope: Envelope,
+    ) -> Option<()> {
+        let backlog = self.backlogs.get_mut(&id)?;
+        backlog.pace.cancel(start);
+        envelope.stored_at = *envelope.since.get_or_insert(envelope.stored_at);
+        let lane = Lane::Delay(backlog.delays.withheld_key);
+        self.append(id, lane, Entry::new(&envelope), None);
+        self.then(id, Completion::Complete(id, Lane::Events, offset));
+        Some(())
+    }
+
     /// Appends an event to the queue for its remaining time.
     fn forward(&mut self, id: Id, mut envelope: Envelope) {
         envelope.stored_at = self.now;
@@ -51,7 +68,7 @@ impl<W> Engine<W> {
     /// Forwards the events whose hold has ended.
     pub(super) fn advance_delays(&mut self, id: Id) -> Option<()> {
         let delays = &self.backlogs.get(&id)?.delays;
-        let active = delays.0.values().map(|queue| queue.active());
+        let active = delays.queues.values().map(|queue| queue.active());
         let mut moving = active.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
         let mut due = Vec::from_iter(delays.due_times().filter(|(due, _)| *due <= self.now));
         due.sort_unstable();
@@ -70,8 +87,8 @@ impl<W> Engine<W> {
         self.has_share(&self.backlogs.get(&id)?.tenant, 1)
             .then_some(())?;
         let (backlog, lane) = (self.backlogs.get_mut(&id)?, Lane::Delay(hold));
+        let late = self.now.checked_sub(backlog.delays.due_time(hold)?)?;
         let queue = backlog.queue(lane)?;
-        let late = self.now.checked_sub(queue.oldest_unread()? + hold)?;
         let Some((offset, entry)) = queue.take() else {
             let parts = queue.begin_read(if late < LATE {
                 READ_BYTES.0

@@ -29,6 +29,8 @@ const READ_PAUSE: u64 = 5000;
 /// How much later than its timeout a node may report on a delivery, which may first wait 65 s for a pod.
 const REPORT_GRACE: u64 = 80_000;
 const REPORT_CHECK: u64 = 15_000;
+/// Beyond this many deliveries in flight, results may share a write of the link. The window grows to make up for their wait.
+const PROMPT_MAX: usize = 4;
 /// The last file of an empty queue is removed after this time.
 const TRIM_AFTER: u64 = 30_000;
 
@@ -245,8 +247,12 @@ impl<W> Engine<W> {
         taken.attempts = taken.attempts.max(envelope.attempts);
         taken.refusals = taken.refusals.max(envelope.refusals);
         let expiry = config.expiry(envelope.since.unwrap_or(envelope.stored_at));
-        let (mut event, controls) = (envelope.event, &config.controls);
         let failure = backlog.for_sink.get(&offset).map(|(failure, _)| failure);
+        if config.withholds(&envelope.event) && now < expiry && failure.is_none() && self.can_delay
+        {
+            return self.withhold(id, (offset, start), envelope);
+        }
+        let (mut event, controls) = (envelope.event, &config.controls);
         let url = match failure {
             Some(_) => config.delivery.dead_letter_sink.clone(),
             None => config.subscriber.clone(),
@@ -292,7 +298,9 @@ impl<W> Engine<W> {
             timeout_millis: timeout,
             wants_reply: failure.is_none() && config.broker.is_some(),
         };
-        self.outputs.push_back(Output::Deliver(link, deliver, role));
+        let may_batch = backlog.flights >= PROMPT_MAX && controls.concurrency.is_none();
+        self.outputs
+            .push_back(Output::Deliver(link, deliver, role, may_batch));
         let root = Lineage {
             root: flight_id,
             count: 0,

@@ -8,6 +8,7 @@ mod batch;
 mod dead_letters;
 mod delay;
 mod deliver;
+mod gathering;
 mod loops;
 mod results;
 #[cfg(test)]
@@ -33,10 +34,11 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use self::accept::Route;
-pub(crate) use self::accept::{Producer, no_broker};
+pub(crate) use self::accept::{Producer, no_broker, no_delays};
 use self::batch::{Completion, Step};
 pub(crate) use self::dead_letters::Disposal;
 use self::deliver::Flight;
+use self::gathering::Gathering;
 use self::loops::Loops;
 use self::subscription::Lane;
 pub(crate) use self::subscription::{Backlog, Config, Counts};
@@ -62,8 +64,8 @@ pub(crate) struct Settings {
 pub(crate) enum Output<W> {
     /// The number is that of the events that were replayed or deleted.
     Respond(W, Result<u64, Refusal>),
-    /// Send it on this link, and pass the result to [`Engine::delivered`].
-    Deliver(u64, Deliver, Role),
+    /// Send it on this link, and pass the result to [`Engine::delivered`]. The flag lets the node send that with others.
+    Deliver(u64, Deliver, Role, bool),
     /// Read these parts, and pass them to [`Engine::read`].
     Read(ReadId, Vec<Part>),
     /// A Broker with observers has accepted an event.
@@ -90,7 +92,7 @@ pub(crate) struct Engine<W> {
     /// It is about to stop, and starts only deliveries that will probably be short.
     pub(crate) is_finishing: bool,
     /// Whether every server reads delay queues.
-    pub(crate) can_delay: bool,
+    can_delay: bool,
     pub(crate) outputs: VecDeque<Output<W>>,
     /// The subscriptions whose status has changed.
     changed: BTreeSet<Id>,
@@ -120,6 +122,7 @@ pub(crate) struct Engine<W> {
     dirty: VecDeque<(Id, u64)>,
     /// The subscriptions and completions of the commit in progress.
     committing: Option<(Vec<Id>, Vec<Completion<W>>)>,
+    gathering: Gathering,
     last_id: u64,
     random: SmallRng,
 }
@@ -159,6 +162,7 @@ impl<W> Engine<W> {
             step_bytes: Ledger::new(accept::STEP_BYTES_MAX, 0),
             dirty: VecDeque::new(),
             committing: None,
+            gathering: Gathering::default(),
             // Late results from an earlier engine on the same links then match nothing.
             last_id: random.random::<u64>() >> 8,
             random,
@@ -186,6 +190,18 @@ impl<W> Engine<W> {
     fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
+    }
+
+    /// Takes whether every server reads delay queues; `None` while that is unknown.
+    pub(crate) fn set_can_delay(&mut self, can_delay: Option<bool>) {
+        let could = self.can_delay;
+        self.can_delay = can_delay.unwrap_or(could);
+        if could && !self.can_delay {
+            // The next leader would believe any record that still has it.
+            for id in Vec::from_iter(self.backlogs.keys().copied()) {
+                self.mark_dirty(id);
+            }
+        }
     }
 
     pub(crate) fn set_quota(&mut self, namespace: &str, bytes_max: Option<u64>) {
@@ -218,11 +234,14 @@ impl<W> Engine<W> {
         record: Option<SubscriptionRecord>,
     ) {
         let (id, name) = (self.next_id(), records::name(key, &config.uid));
-        let backlog = match record {
+        let started_at = record.as_ref().map_or(0, |record| record.started_at);
+        let mut backlog = match record {
             Some(record) => Backlog::load(name, record),
             None => Backlog::new(name, self.random.random()),
         };
-        let needs_saving = !backlog.is_stored || backlog.has_garbage();
+        let (has_events, pace) = (backlog.events.count() > 0, &mut backlog.pace);
+        let is_delayed = pace.resume(started_at, self.now, has_events, &config.controls);
+        let needs_saving = is_delayed || !backlog.is_stored || backlog.has_garbage();
         self.backlogs.insert(id, backlog);
         if needs_saving {
             self.push_step(id, Step::Save(id));
@@ -317,7 +336,11 @@ impl<W> Engine<W> {
                 .outputs
                 .push_back(Output::Respond(waiter, Err(unknown(key))));
         };
-        let queues = backlog.delays.0.values_mut().chain([&mut backlog.events]);
+        let queues = backlog
+            .delays
+            .queues
+            .values_mut()
+            .chain([&mut backlog.events]);
         let count = queues.map(|queue| queue.discard()).sum();
         backlog.purges += 1;
         backlog.pace.reset();

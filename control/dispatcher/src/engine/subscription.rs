@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use euston_data_log::FileOp;
+use euston_events::Event;
 use euston_events::config::{
     Controls, Name, Phase, Progress, Status, Subscription, SubscriptionKey,
 };
@@ -15,6 +16,7 @@ use euston_shares::Tenant;
 use super::{Id, ReadId};
 use crate::delays::Delays;
 use crate::pace::Pace;
+use crate::policy::millis;
 use crate::queue::Queue;
 use crate::records::{self, SubscriptionRecord};
 
@@ -47,9 +49,13 @@ impl Config {
         self.subscriber.is_some() && !self.controls.is_paused
     }
 
+    pub(super) fn withholds(&self, event: &Event) -> bool {
+        self.controls.withheld.iter().any(|one| one.matches(event)) && !self.filter.matches(event)
+    }
+
     /// When an entry that was stored at `since` has reached the retention time.
     pub(super) fn expiry(&self, since: u64) -> u64 {
-        since.saturating_add(crate::policy::millis(self.retention))
+        since.saturating_add(millis(self.retention))
     }
 }
 
@@ -180,10 +186,13 @@ impl<W> Backlog<W> {
             sequence: self.sequence,
             delays: self.delays.save(files),
             can_delay,
+            started_at: self.pace.started_at(),
         }
     }
 
     pub(super) fn attach(&mut self, key: &SubscriptionKey, config: Arc<Config>) {
+        let filters = (&config.filter, &config.controls.withheld);
+        self.delays.configure(filters, millis(config.retention));
         let broker = config.broker.as_ref();
         self.owner = Some(Owner {
             key: key.clone(),
@@ -197,14 +206,14 @@ impl<W> Backlog<W> {
         match lane {
             Lane::Events => Some(&mut self.events),
             Lane::DeadLetters => Some(&mut self.dead_letters),
-            Lane::Delay(hold) => self.delays.0.get_mut(&hold),
+            Lane::Delay(hold) => self.delays.queues.get_mut(&hold),
         }
     }
 
     pub(super) fn queues(&self) -> impl Iterator<Item = &Queue> {
         [&self.events, &self.dead_letters]
             .into_iter()
-            .chain(self.delays.0.values())
+            .chain(self.delays.queues.values())
     }
 
     /// For a read of a queue's first unread entries.
@@ -258,7 +267,7 @@ impl<W> Backlog<W> {
             dead_letters: self.dead_letters.count(),
             last_error: self.last_error.clone(),
         };
-        let is_empty = self.events.is_empty() && self.delays.0.values().all(Queue::is_empty);
+        let is_empty = self.events.is_empty() && self.delays.queues.values().all(Queue::is_empty);
         progress.phase = match (controls.is_draining, controls.is_paused) {
             (true, _) if is_empty => Phase::Drained,
             (_, true) => Phase::Paused,

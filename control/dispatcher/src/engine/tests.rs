@@ -1,3 +1,4 @@
+mod commits;
 mod controls;
 mod shares;
 mod waiting;
@@ -39,12 +40,14 @@ fn simulate(seed: u64, has_crashes: bool) -> (HashMap<(String, u64), u32>, Vec<u
         *taken.entry((deliver.name.clone(), number)).or_default() += 1;
     };
     let (results, mut disposal) = (random.random_range(1..12), 1 << 32);
+    let mut release = "0".to_owned();
     for step in 1..1500 {
         world.collect();
         match random.random_range(0..12 + results) {
             0..4 => {
                 let bytes = [0, 100, 3000, 40_000, 1_000_000][random.random_range(0..41) / 10];
                 let mut event = event(step, &(step % 2).to_string(), bytes);
+                event.set("release", &release);
                 if random.random_ratio(1, 4) {
                     event.set(DELAY_ATTRIBUTE, random.random_range(0..100).to_string());
                 }
@@ -75,6 +78,14 @@ fn simulate(seed: u64, has_crashes: bool) -> (HashMap<(String, u64), u32>, Vec<u
                     disposal += 1;
                     world.engine.purge(&key("other"), disposal);
                 }
+                5 | 6 => {
+                    release = random.random_range(0..3).to_string();
+                    let current = Filter::Exact("release".into(), release.clone());
+                    let filter = Filter::All(vec![of_type("0").filter, current]);
+                    world.set_with("even", trigger(filter), |controls| {
+                        controls.withheld = vec![any().filter];
+                    });
+                }
                 _ => {}
             },
             12.. if !world.deliveries.is_empty() => {
@@ -95,6 +106,7 @@ fn simulate(seed: u64, has_crashes: bool) -> (HashMap<(String, u64), u32>, Vec<u
         world.engine.end_commit();
     }
     world.set("other", None);
+    world.set("even", Some(of_type("0")));
     world.respond_to_all(500);
     while [world.counts("all"), world.counts("even")] != [(0, 0); 2] {
         world.respond_to_all(202).iter().for_each(&mut take);

@@ -119,6 +119,17 @@ impl World {
         self.configure(name, trigger.map(Config::from));
     }
 
+    pub(super) fn set_with(
+        &mut self,
+        name: &str,
+        trigger: Subscription,
+        change: impl FnOnce(&mut Controls),
+    ) {
+        let mut config = Config::from(trigger);
+        change(&mut config.controls);
+        self.configure(name, Some(config));
+    }
+
     pub(super) fn control(&mut self, name: &str, change: impl FnOnce(&mut Controls)) {
         let mut config = Config::clone(&self.settings.subscriptions[&key(name)]);
         change(&mut config.controls);
@@ -137,7 +148,7 @@ impl World {
         for output in self.engine.outputs.drain(..) {
             match output {
                 Output::Respond(id, result) => assert!(self.responses.insert(id, result).is_none()),
-                Output::Deliver(_, deliver, _) => self.deliveries.push(deliver),
+                Output::Deliver(_, deliver, ..) => self.deliveries.push(deliver),
                 Output::Read(id, parts) => self.reads.push((id, parts)),
                 Output::Accepted(..) => {}
             }

@@ -67,9 +67,37 @@ impl Pace {
         }
     }
 
+    /// When the latest delivery that counts towards the rate limit began; 0 if none did.
+    pub(crate) fn started_at(&self) -> u64 {
+        self.spacing.next(0.0)
+    }
+
+    /// Continues from a former leader's stored [`Pace::started_at`]. Returns whether that has changed.
+    ///
+    /// If another delivery was due, that leader may have begun it without storing the time.
+    pub(crate) fn resume(
+        &mut self,
+        stored: u64,
+        now: u64,
+        has_events: bool,
+        controls: &Controls,
+    ) -> bool {
+        self.spacing = Spacing::after(stored.min(now));
+        let was_due =
+            has_events && interval(controls).is_some_and(|time| self.spacing.next(time) <= now);
+        if was_due {
+            self.spacing = Spacing::after(now);
+        }
+        was_due
+    }
+
     /// A delivery that no handler has seen does not count towards the rate limit.
-    pub(crate) fn on_shed(&mut self, start: Start, now: u64, in_flight: usize) {
+    pub(crate) fn cancel(&mut self, start: Start) {
         self.spacing.cancel(start.at);
+    }
+
+    pub(crate) fn on_shed(&mut self, start: Start, now: u64, in_flight: usize) {
+        self.cancel(start);
         self.window.on_shed(now, in_flight);
     }
 

@@ -29,6 +29,10 @@ pub(super) struct Spacing {
 }
 
 impl Spacing {
+    pub(super) fn after(start: u64) -> Self {
+        Self { last: start as f64 }
+    }
+
     pub(super) fn next(&self, interval: f64) -> u64 {
         (self.last + interval).ceil() as u64
     }

@@ -121,6 +121,8 @@ pub struct Controls {
     pub is_draining: bool,
     /// It skips the events that a Trigger with one of these names gets.
     pub replaces: Vec<String>,
+    /// Former filters. An event of the backlog that passes one of them, but not the present filter, is kept and not delivered.
+    pub withheld: Vec<Filter>,
 }
 
 /// A [`Status`] with further values of the same moment.

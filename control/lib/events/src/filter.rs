@@ -3,7 +3,7 @@
 use crate::Event;
 
 /// A condition on an event's attributes. A comparison with a missing attribute is false.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Filter {
     /// The attribute has this value.
     Exact(String, String),

@@ -27,6 +27,8 @@ type Framing = euston_link::Framing<0, { 32 << 10 }>;
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// A link ends if the peer is silent or a write is blocked for about this long.
 const SILENCE_MAX: Duration = Duration::from_secs(7);
+/// How long a frame of [`Outbox::offer_batched`] waits for others. Each write costs both ends a system call and a wake-up.
+const BATCH_WAIT: Duration = Duration::from_millis(1);
 /// Leaves room for the encoding of many short attributes.
 const FRAME_BYTES_MAX: usize = 4 * EVENT_BYTES_MAX;
 /// [`Outbox::offer`] refuses frames above this.
@@ -86,6 +88,12 @@ pub struct DispatcherMessage {
     /// As [`ToNode::frame`].
     #[prost(oneof = "DispatcherFrame", tags = "1, 2, 3")]
     pub frame: Option<DispatcherFrame>,
+    /// With [`Deliver`]: the result may be sent with [`Outbox::offer_batched`].
+    #[prost(bool, tag = "13")]
+    pub may_batch_result: bool,
+    /// In a link's first message: the dispatcher knows [`crate::DELAY_ATTRIBUTE`], which an earlier one ignores.
+    #[prost(bool, tag = "14")]
+    pub reads_delays: bool,
     /// With [`Deliver`].
     #[prost(enumeration = "Role", tag = "15")]
     pub role: i32,
@@ -227,59 +235,76 @@ struct Queued {
     bytes: BytesMut,
     /// The namespaces' parts of `bytes`.
     shares: Option<Ledger>,
+    /// Whether to write without [`BATCH_WAIT`].
+    is_urgent: bool,
     is_closed: bool,
 }
 
 impl Outbox {
     /// Queues a frame that must not be lost, such as a response. If there is no room, the link ends.
     pub fn send(&self, frame: &impl Message) {
-        if !self.push(frame, QUEUED_BYTES_MAX) {
+        if !self.push(frame, QUEUED_BYTES_MAX, true) {
             self.close();
         }
     }
 
     /// Queues a frame unless the link is congested or closed, and returns whether it did.
     pub fn offer(&self, frame: &impl Message) -> bool {
-        self.push(frame, OFFERED_BYTES_MAX)
+        self.push(frame, OFFERED_BYTES_MAX, true)
     }
 
     /// As [`offer`](Self::offer), within the namespace's share of the queue.
     pub fn offer_for(&self, namespace: &str, frame: &impl Message) -> bool {
-        let is_admitted = (self.queued.lock().shares)
+        self.admit(namespace, frame) && self.offer(frame)
+    }
+
+    /// As [`offer_for`](Self::offer_for), for a frame that may wait about a millisecond to be written with others.
+    pub fn offer_batched(&self, namespace: &str, frame: &impl Message) -> bool {
+        self.admit(namespace, frame) && self.push(frame, OFFERED_BYTES_MAX, false)
+    }
+
+    fn admit(&self, namespace: &str, frame: &impl Message) -> bool {
+        (self.queued.lock().shares)
             .get_or_insert_with(|| Ledger::new(OFFERED_BYTES_MAX, 0))
-            .try_add(&Tenant::namespace(namespace), frame.encoded_len());
-        is_admitted && self.offer(frame)
+            .try_add(&Tenant::namespace(namespace), frame.encoded_len())
     }
 
     /// Ends the link once the queued frames are written.
     pub fn close(&self) {
-        self.queued.lock().is_closed = true;
+        let mut queued = self.queued.lock();
+        (queued.is_closed, queued.is_urgent) = (true, true);
         self.changed.notify_one();
     }
 
-    fn push(&self, frame: &impl Message, bytes_max: usize) -> bool {
+    fn push(&self, frame: &impl Message, bytes_max: usize, is_urgent: bool) -> bool {
         let (length, mut queued) = (frame.encoded_len(), self.queued.lock());
         if queued.is_closed || length > FRAME_BYTES_MAX || queued.bytes.len() > bytes_max {
             return false;
         }
+        if queued.bytes.is_empty() || (is_urgent && !queued.is_urgent) {
+            self.changed.notify_one();
+        }
+        queued.is_urgent |= is_urgent;
         queued.bytes.reserve(Framing::HEADER_BYTES + length);
         Framing::put(&mut queued.bytes, |out| {
             // It fails only without room, and the buffer grows.
             let _ = frame.encode(out);
             []
         });
-        self.changed.notify_one();
         true
     }
 
     async fn write(&self, mut wire: impl AsyncWrite + Unpin) -> io::Result<()> {
         loop {
             self.changed.notified().await;
+            if !self.queued.lock().is_urgent {
+                drop(timeout(BATCH_WAIT, self.changed.notified()).await);
+            }
             // Lets the tasks that are ready add their frames to this write.
             tokio::task::yield_now().await;
             let (bytes, is_closed) = {
                 let mut queued = self.queued.lock();
-                queued.shares = None;
+                (queued.shares, queued.is_urgent) = (None, false);
                 (std::mem::take(&mut queued.bytes), queued.is_closed)
             };
             for chunk in bytes.chunks(EVENT_BYTES_MAX) {
@@ -324,6 +349,9 @@ pub async fn exchange<In: Message + Default>(
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncReadExt;
+    use tokio::time::Instant;
+
     use super::*;
 
     #[test]
@@ -331,5 +359,34 @@ mod tests {
         let (outbox, frame) = (Outbox::default(), vec![0_u8; EVENT_BYTES_MAX]);
         while outbox.offer_for("greedy", &frame) {}
         assert!(outbox.offer_for("quiet", &frame));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn batched_frames_wait_for_others_but_not_behind_an_urgent_one_or_the_end() {
+        let ((near, mut far), outbox) = (tokio::io::duplex(1024), Outbox::default());
+        let checks = async {
+            let (began, mut buffer) = (Instant::now(), [0; 64]);
+            let nexts: [fn(&Outbox); 3] = [
+                |outbox| assert!(outbox.offer_batched("a", &())),
+                |outbox| outbox.send(&()),
+                |outbox| {
+                    assert!(outbox.offer_batched("a", &()));
+                    outbox.close();
+                },
+            ];
+            for next in nexts {
+                assert!(outbox.offer_batched("a", &()));
+                for _ in 0..5 {
+                    tokio::task::yield_now().await;
+                }
+                next(&outbox);
+                let length = far.read(&mut buffer).await.unwrap();
+                assert_eq!(
+                    (length, began.elapsed()),
+                    (2 * Framing::HEADER_BYTES, BATCH_WAIT)
+                );
+            }
+        };
+        tokio::join!(outbox.write(near), checks).0.unwrap();
     }
 }

@@ -139,8 +139,7 @@ impl Plane {
         let events = Events::new(data.clone(), node_client.clone());
         let measured = events.metrics();
         api.add_metrics(move || measured.encode());
-        let event_routes =
-            euston_event_service::routes(events.current(), members, node_client.clone());
+        let event_routes = euston_event_service::routes(&events, members, node_client.clone());
         let transfers = Transfers::new(&api, node_client.clone());
         let volumes = volume_transfer::routes(transfers);
         let health = euston_health::Health::new(euston_health::Sources {

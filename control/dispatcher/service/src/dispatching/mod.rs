@@ -21,7 +21,7 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
 /// What the successive dispatchers of one server share.
 #[derive(Clone)]
 pub struct Events {
-    data: euston_data_log::Service,
+    pub(crate) data: euston_data_log::Service,
     nodes: HttpsClient,
     metrics: Metrics,
     current: watch::Sender<Option<Dispatcher>>,

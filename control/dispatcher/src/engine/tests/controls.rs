@@ -178,3 +178,57 @@ fn an_attempt_without_a_pod_does_not_count_towards_the_rate_limit() {
         assert_eq!(world.respond_to_all(200).len(), expected);
     }
 }
+
+#[test]
+fn a_new_leader_keeps_the_interval_of_a_rate_limit() {
+    for is_stored in [true, false] {
+        let mut world = World::new(u64::MAX, vec![("a", any())]);
+        world.control("a", |controls| controls.interval = Some(600 * SECOND));
+        for n in 0..2 {
+            world.publish(event(n, "t", 1)).unwrap();
+        }
+        assert_eq!(world.deliveries.len(), 1);
+        if is_stored {
+            world.respond_to_all(202);
+        }
+        // Further leaders do not begin the wait again.
+        for _ in 0..5 {
+            world.crash();
+            world.wait(110 * SECOND);
+            assert!(world.deliveries.is_empty(), "{is_stored}");
+        }
+        world.wait(50 * SECOND);
+        assert_eq!(world.deliveries.len(), 1, "{is_stored}");
+    }
+}
+
+#[test]
+fn events_of_a_withheld_filter_wait_for_its_return_or_their_retention_time() {
+    for is_subscribed_again in [true, false] {
+        let mut world = World::new(u64::MAX, vec![("a", any())]);
+        world.control("a", |controls| controls.is_paused = true);
+        for (n, type_) in (0..).zip([["y"; 50].as_slice(), &["x", "z"]].concat()) {
+            world.publish(event(n, type_, 1)).unwrap();
+        }
+        world.wait(RETENTION / 2);
+        world.set_with("a", of_type("x"), |controls| {
+            controls.withheld = vec![of_type("y").filter];
+            controls.interval = Some(SECOND);
+        });
+        for expected in [50, 51] {
+            assert_eq!(number(&world.respond_to_all(202)[0].event), expected);
+            world.wait(SECOND);
+        }
+        world.crash();
+        world.wait(RETENTION / 4);
+        let progress = world.engine.progress(&key("a")).unwrap();
+        assert_eq!((progress.delayed, world.deliveries.len()), (50, 0));
+        if is_subscribed_again {
+            world.set("a", Some(of_type("y")));
+            while !world.respond_to_all(202).is_empty() {}
+        }
+        world.wait(RETENTION / 4);
+        let dead_letters = if is_subscribed_again { 0 } else { 50 };
+        assert_eq!(world.counts("a"), (0, dead_letters));
+    }
+}

@@ -120,3 +120,19 @@ fn records_have_format_3_until_every_server_is_upgraded_and_are_then_delivered()
     world.crash();
     world.publish(delayed(0, "1")).unwrap();
 }
+
+#[test]
+fn delays_end_when_an_earlier_server_joins_also_for_a_leader_that_has_not_seen_it() {
+    let mut world = World::new(u64::MAX, vec![("a", any()), ("idle", of_type("other"))]);
+    world.engine.set_can_delay(None);
+    world.publish(delayed(0, "1")).unwrap();
+    world.engine.set_can_delay(Some(false));
+    for _ in 0..2 {
+        let refusal = world.publish(delayed(1, "1")).unwrap_err();
+        assert!(refusal.message.contains("upgraded"));
+        world.crash();
+        world.engine.set_can_delay(None);
+    }
+    world.wait(SECOND);
+    assert_eq!(world.respond_to_all(202).len(), 1);
+}
