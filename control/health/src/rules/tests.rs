@@ -184,6 +184,17 @@ impl Facts {
         self.add("Trigger", "t", json!({"spec": spec, "status": {"queue": {"backlog": 1, "oldestTime": oldest, "lastError": error}}}));
     }
 
+    fn full_broker(&mut self, subscriber: &str) {
+        self.add("Broker", "b", json!({}));
+        let spec =
+            json!({"broker": "b", "subscriber": {"ref": {"kind": "Service", "name": subscriber}}});
+        self.add(
+            "Trigger",
+            "t",
+            json!({"spec": spec, "status": {"queue": {"bytes": 1 << 30}}}),
+        );
+    }
+
     /// Its event is not queued for the subscriber.
     fn idle_trigger(&mut self, state: &str) {
         let metadata = json!({"annotations": {"euston.dev/paused": "true"}});
@@ -332,6 +343,8 @@ fn an_application_has_the_problems_of_its_pods_requests_and_dependencies() {
         (|f| f.idle_trigger("Paused"), "DeliveryPaused?"),
         (|f| f.idle_trigger("Active"), ""),
         (|f| f.trigger(EARLIER, Some("500")), "DeliveryStalled"),
+        (|f| f.full_broker("front"), "BrokerFull"),
+        (|f| f.full_broker("other"), ""),
         (|f| f.damage(&[1, 2, 3], true), "DataDamaged"),
         (|f| f.damage(&[1, 2], false), ""),
         (|f| { f.damage(&[1, 2], false); f.down(3) }, "DataDamaged"),

@@ -1,4 +1,4 @@
-//! Which workloads depend on a Service, Ingress, Trigger, claim or database.
+//! Which workloads depend on a Service, Ingress, Broker, Trigger, claim or database.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -118,11 +118,11 @@ impl Usage {
                     .as_ref()
                     .filter(|to| to.kind == "Service")
                 {
-                    usage.add(
-                        kind,
-                        &metadata.name,
-                        Subject::new(&metadata.namespace, "Service", &to.name),
-                    );
+                    let service = Subject::new(&metadata.namespace, "Service", &to.name);
+                    if kind == "Trigger" {
+                        usage.add("Broker", &spec.broker, service.clone());
+                    }
+                    usage.add(kind, &metadata.name, service);
                 }
             }
         }
@@ -137,7 +137,7 @@ impl Usage {
         let users = self.users(subject).iter();
         match subject.kind.as_str() {
             "Deployment" | "StatefulSet" | "DaemonSet" | "Job" => [subject].into(),
-            "Ingress" | "Trigger" | "PingSource" => {
+            "Ingress" | "Broker" | "Trigger" | "PingSource" => {
                 users.flat_map(|service| self.users(service)).collect()
             }
             "Database" => {
