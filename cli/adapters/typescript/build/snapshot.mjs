@@ -39,7 +39,7 @@ export function writeWit(directory, toolchain, used) {
 /** @param {string} directory @param {string} toolchain @param {string} source @returns {Report} */
 function attempt(directory, toolchain, source) {
   writeFileSync(join(directory, "app.js"), source);
-  const args = [join(ADAPTER, "build/component.mjs"), toolchain, directory];
+  const args = [join(ADAPTER, "build/component.mjs"), toolchain];
   const { status, stdout, stderr, error } = spawnSync(process.execPath, args, { cwd: directory, encoding: "utf8", timeout: RUN_MILLISECONDS, maxBuffer: 1 << 28 });
   const line = /^euston-report:(.*)$/m.exec(stdout)?.[1];
   /** @type {Report | undefined} */

@@ -1,12 +1,17 @@
 // `node:buffer`: unenv's Buffer, with base64url and with the engine's codecs, which are much faster than interpreted ones.
 
-import buffer from "unenv/node/buffer";
+import upstream from "unenv/node/buffer";
 
-type Alphabet = "base64" | "base64url";
+interface Codecs {
+  toBase64(options: { alphabet: string; omitPadding: boolean }): string;
+  toHex(): string;
+}
 
+const buffer = upstream as unknown as typeof import("node:buffer");
 export const Buffer = buffer.Buffer;
 const { from, byteLength, isEncoding } = Buffer;
-const { toString, write } = Buffer.prototype as Buffer;
+const { indexOf, toString, write } = Buffer.prototype as Buffer;
+const find = Uint8Array.prototype.indexOf;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
@@ -31,13 +36,34 @@ Object.assign(Buffer, {
 
 Object.assign(Buffer.prototype as Buffer, {
   toString(this: Buffer, encoding?: BufferEncoding, start = 0, end = this.length): string {
-    const part = this.subarray(Math.max(start, 0), Math.max(end, 0)) as Buffer & { toBase64(options: { alphabet: Alphabet; omitPadding: boolean }): string };
+    const part = this.subarray(Math.max(start, 0), Math.max(end, 0)) as Buffer & Codecs;
     if (encoding === "base64" || encoding === "base64url") return part.toBase64({ alphabet: encoding, omitPadding: encoding === "base64url" });
+    if (encoding === "hex") return part.toHex();
     return isUtf8(encoding) ? decoder.decode(part) : toString.call(part, encoding);
+  },
+  /** Unlike unenv's, this accepts a Uint8Array. */
+  indexOf(this: Uint8Array, value: string | number | Uint8Array, offset?: number | BufferEncoding, encoding?: BufferEncoding): number {
+    if (typeof offset === "string") [offset, encoding] = [0, offset];
+    if (typeof value === "number") return find.call(this, value & 255, offset);
+    const wanted = typeof value === "string" ? Buffer.from(value, encoding) : value;
+    if (wanted.length === 0) return Reflect.apply(indexOf, this, ["", offset]) as number;
+    for (let at = find.call(this, wanted[0], offset); at >= 0; at = find.call(this, wanted[0], at + 1)) {
+      let length = 1;
+      while (length < wanted.length && this[at + length] === wanted[length]) length++;
+      if (length === wanted.length) return at;
+    }
+    return -1;
   },
   write(this: Buffer, text: string, ...rest: unknown[]): number {
     return Reflect.apply(write, this, [text, ...rest.map(decodable)]) as number;
   },
 });
+
+// Parsers such as busboy call these internal methods.
+for (const encoding of ["ascii", "base64", "hex", "latin1", "ucs2", "utf8"] as const) {
+  Buffer.prototype[`${encoding}Slice`] = function (this: Buffer, start?: number, end?: number): string {
+    return this.toString(encoding, start, end);
+  };
+}
 
 export default { ...buffer, File, constants: { MAX_LENGTH: buffer.kMaxLength, MAX_STRING_LENGTH: 2 ** 29 } };

@@ -149,7 +149,15 @@ function rm(path: Path, options?: Options): void {
   calls.rmdir(path);
 }
 
+/** Loggers such as pino write to the descriptors of the standard streams. */
+function write(descriptor: number, data: string | Uint8Array): number {
+  if (descriptor !== 1 && descriptor !== 2) throw new Error("fs.write supports only standard output and standard error");
+  (descriptor === 1 ? process.stdout : process.stderr).write(data);
+  return Buffer.byteLength(data);
+}
+
 const calls = {
+  write,
   stat,
   lstat: stat,
   writeFile,
@@ -169,6 +177,15 @@ const calls = {
   rename: (from: Path, to: Path): void => at(to, "rename", (target, name) => at(from, "rename", (mount, relative) => mount.renameAt(relative, target, name))),
 };
 
+/** Runs a call now, and passes its outcome to a callback later. */
+function later(call: () => unknown, done: (error: Error | null, result?: unknown) => unknown): void {
+  try {
+    process.nextTick(done, null, call());
+  } catch (error) {
+    process.nextTick(done, error);
+  }
+}
+
 function createReadStream(path: Path, given?: Options | BufferEncoding): Readable {
   const { encoding, start = 0, end = Infinity } = optionsOf(given);
   let offset = start;
@@ -187,26 +204,20 @@ function createReadStream(path: Path, given?: Options | BufferEncoding): Readabl
 function createWriteStream(path: Path, given?: Options | BufferEncoding): Writable {
   const stream = Object.assign(
     new Writable({
-      construct: (done) => void promises.writeFile(path, "", { flag: optionsOf(given).flags }).then(() => (done(), stream.emit("open")), done),
-      write: (chunk: Buffer, _, done) => void promises.appendFile(path, chunk).then(() => ((stream.bytesWritten += chunk.length), done()), done),
+      construct: (done) => later(() => writeFile(path, "", { flag: optionsOf(given).flags }), (error) => (done(error), error || stream.emit("open"))),
+      write: (chunk: Buffer, _, done) => later(() => (calls.appendFile(path, chunk), (stream.bytesWritten += chunk.length)), done),
     }),
     { path, bytesWritten: 0, close: (): unknown => stream.end() },
   );
   return stream;
 }
 
-const promises = { ...upstream.promises } as unknown as Record<string, (...args: unknown[]) => Promise<unknown>>;
+const promises = { ...(upstream as { promises?: object }).promises } as Record<string, (...args: unknown[]) => Promise<unknown>>;
 const fs: Record<string, unknown> = { ...upstream, promises, existsSync, createReadStream, createWriteStream, Stats: Entry, Dirent: Entry };
 for (const [name, call] of Object.entries(calls) as [string, (...args: unknown[]) => unknown][]) {
   promises[name] = async (...args) => call(...args);
   fs[`${name}Sync`] = call;
-  fs[name] = (...args: unknown[]): void => {
-    const done = args.pop() as () => void;
-    promises[name](...args).then(
-      (result) => process.nextTick(done, null, result),
-      (error: unknown) => process.nextTick(done, error),
-    );
-  };
+  fs[name] = (...args: unknown[]): void => later(() => call(...args.slice(0, -1)), args.at(-1) as () => void);
 }
 
 export default fs;

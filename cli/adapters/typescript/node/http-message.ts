@@ -2,6 +2,7 @@
 
 import { EventEmitter } from "node:events";
 import { Readable, Writable } from "node:stream";
+import { logUncaught } from "../runtime/loop.ts";
 import type { Chunks, HeaderList } from "../runtime/messages.ts";
 
 export type HeaderValue = string | number | readonly string[];
@@ -88,7 +89,7 @@ export class IncomingMessage extends Readable {
         this.emit("aborted");
         this.destroy(this.listenerCount("error") > 0 ? error : undefined);
       },
-    );
+    ).catch(logUncaught);
   }
 
   setTimeout(): this {

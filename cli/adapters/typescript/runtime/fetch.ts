@@ -100,7 +100,7 @@ function toResponse(method: string, { status, headers: list, body }: Received): 
     headers.delete("content-length");
     response = new Response(toStream(body).pipeThrough(new DecompressionStream(encoding) as unknown as TransformStream), { headers });
   } else fill(response, headers, body);
-  return Object.assign(response, { status, statusText: STATUS_CODES[status] ?? "", type: "basic" });
+  return Object.assign(response, { status, statusText: (STATUS_CODES as Record<number, string>)[status] ?? "", type: "basic" });
 }
 
 export async function fetch(input: Request | URL | string, init?: RequestInit): Promise<Response> {

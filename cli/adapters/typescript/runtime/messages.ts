@@ -1,5 +1,6 @@
 // Request and Response. Unlike the engine's, they can be cloned and keep the Host header, and they create headers and streams only on demand.
 
+import { getMultipartBoundary, parseMultipart } from "@remix-run/multipart-parser";
 import { engineTask } from "./loop.ts";
 
 export type HeaderList = [string, string][];
@@ -200,8 +201,19 @@ class Body {
   }
 
   async formData(): Promise<FormData> {
-    const headers = { "content-type": this.headers.get("content-type") ?? "" };
-    return engineTask(new EngineResponse(await this.bytes(), { headers }).formData());
+    const [type, form] = [this.headers.get("content-type") ?? "", new FormData()];
+    if (/^application\/x-www-form-urlencoded\b/i.test(type)) {
+      new URLSearchParams(await this.text()).forEach((value, name) => form.append(name, value));
+      return form;
+    }
+    const boundary = /^multipart\/form-data\b/i.test(type) && getMultipartBoundary(type);
+    if (!boundary) throw new TypeError(`a body of type ${JSON.stringify(type)} is not a form`);
+    // The engine's parser corrupts files.
+    for (const part of parseMultipart(await this.bytes(), { boundary, maxFileSize: Infinity })) {
+      const { name = "", filename } = part;
+      form.append(name, filename === undefined ? part.text : new File([part.arrayBuffer], filename, { type: part.mediaType ?? "text/plain" }));
+    }
+    return form;
   }
 }
 

@@ -1,6 +1,7 @@
 // Keeps random values out of the snapshot, where every sandbox would get the same ones.
 
 import { build, needHost, noteUse } from "./snapshot.ts";
+import { formatFrames, framesOf } from "./stack.ts";
 
 /** 32 bits from the host. */
 const hostRandom = Math.random;
@@ -33,6 +34,14 @@ for (const [name, position] of [["importKey", 2], ["sign", 0], ["verify", 0]] as
   subtle[name] = async (...args: unknown[]): Promise<never> => {
     const algorithm = args[position] as string | { name?: string } | undefined;
     if ((typeof algorithm === "string" ? algorithm : algorithm?.name) !== "HMAC") needHost("a public-key operation");
-    return operation.apply(subtle, args);
+    // The engine takes a member of a JWK that is `undefined` as false.
+    if (name === "importKey" && args[0] === "jwk") args[1] = JSON.parse(JSON.stringify(args[1]));
+    // The engine's DOMException has no stack.
+    const origin = new Error();
+    try {
+      return await operation.apply(subtle, args);
+    } catch (error) {
+      throw Object.defineProperty(error, "stack", { value: String(error) + formatFrames(framesOf(origin)), writable: true, configurable: true });
+    }
   };
 }

@@ -68,7 +68,7 @@ export const host: Host = {
   },
   counters(database) {
     const { connection } = connect(database);
-    return [connection.changes(), connection.lastInsertRowid()];
+    return [connection.changes(), BigInt.asIntN(64, connection.lastInsertRowid())];
   },
   get: (name, key) => withBucket(name, (bucket) => bucket.get(key)),
   set: (name, key, value) => withBucket(name, (bucket) => bucket.set(key, value)),

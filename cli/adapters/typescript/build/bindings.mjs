@@ -1,0 +1,68 @@
+// Corrects what the pinned version of ComponentizeJS generates, and removes work from each call to the host.
+
+const RANDOM_GET = "\x16wasi_snapshot_preview1\x0arandom_get";
+const HIDDEN = "\x16wasi_snapshot_preview1\x0arandom_GET";
+
+/** Later function declarations replace the generated ones. */
+const OVERRIDES = `
+// The engine aborts on a negative argument. The host reads the same bits as signed.
+function toInt64(value) { return BigInt.asUintN(64, BigInt(value)); }
+
+// The generated version counts the bytes in an interpreted loop.
+function _utf8AllocateAndEncode(text) {
+  if (typeof text !== "string") throw new TypeError("expected a string, but got " + typeof text);
+  const bytes = TEXT_ENCODER_UTF8.encode(text);
+  if (bytes.length === 0) return { ptr: 1, len: 0 };
+  const ptr = $allocate(0, 0, 1, bytes.length);
+  new Uint8Array(dv.buffer, ptr).set(bytes);
+  return { ptr, len: bytes.length };
+}
+
+function $allocate(old, oldSize, alignment, size) {
+  const pointer = $realloc(old, oldSize, alignment, size);
+  dataView($memory);
+  return pointer;
+}
+`;
+
+/** @type {[RegExp, string][]} */
+const EDITS = [
+  // Otherwise bytes from the host belong to another realm, and fail `instanceof`.
+  [/^let \{ TextEncoder, TextDecoder \} = contentGlobal;/g, "let { TextEncoder, TextDecoder, Uint8Array } = contentGlobal;"],
+  [/new Uint8Array\(\$memory\.buffer\.slice\((\w+), (.+)\)\);/g, "new Uint8Array($$memory.buffer, $1, $2 - $1).slice();"],
+  [/^ *_debugLog\('[^']*'(, \{[^}]*\})?\);$/gm, ""],
+  // The first call of a method cancels the finalizer anyway, so callers must dispose of their handles.
+  [/^ *finalizationRegistry_import\S*\.(un)?register\(.*$/gm, ""],
+  [/Object\.defineProperty\((\w+), symbolRscHandle, \{ writable: true, value: (\w+) ?\}\);/g, "$1[symbolRscHandle] = $2;"],
+  // The view of the memory needs renewing only after an allocation, which a call to the host may make.
+  [/dataView\(\$memory\)\./g, "dv."],
+  [/\$realloc\(/g, "$$allocate("],
+  [/ret = \$import_.*;$/gm, "$& dataView($$memory);"],
+];
+
+/** @param {string} source The generated bindings. */
+export function editBindings(source) {
+  for (const [pattern, replacement] of EDITS) {
+    if (source.search(pattern) < 0) throw new Error(`the generated bindings have no ${pattern}`);
+    source = source.replace(pattern, replacement);
+  }
+  return source + OVERRIDES;
+}
+
+/** @param {Uint8Array} module @param {string} from @param {string} to */
+function renameImport(module, from, to) {
+  const bytes = Buffer.from(module.buffer, module.byteOffset, module.length);
+  const offset = bytes.indexOf(from, 0, "latin1");
+  if (offset < 0) throw new Error("the JavaScript engine does not import random_get");
+  bytes.write(to, offset, "latin1");
+  return module;
+}
+
+/**
+ * ComponentizeJS replaces the import `random_get` with a trap (https://github.com/bytecodealliance/ComponentizeJS/issues/334),
+ * but OpenSSL needs it for RSA and ECDSA. It has another name during that step.
+ * @param {Uint8Array} module @param {(module: Uint8Array) => Uint8Array} stubImports
+ */
+export function keepingRandomGet(module, stubImports) {
+  return renameImport(stubImports(renameImport(module, RANDOM_GET, HIDDEN)), HIDDEN, RANDOM_GET);
+}

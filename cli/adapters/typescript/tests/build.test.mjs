@@ -1,0 +1,74 @@
+// The build's steps before the engine runs.
+
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join, relative } from "node:path";
+import { test } from "node:test";
+import { runInNewContext } from "node:vm";
+import { parseSync } from "oxc-parser";
+import rewritePattern from "regexpu-core";
+import { packageLoaders } from "../build/bundle.mjs";
+import { projectFiles } from "../build/files.mjs";
+import { ADAPTER } from "../build/install.mjs";
+import { rewrite } from "../build/rewrite.mjs";
+
+function project(context, files) {
+  const directory = mkdtempSync(join(tmpdir(), "euston-typescript-"));
+  context.after(() => rmSync(directory, { recursive: true }));
+  for (const [path, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(directory, path)), { recursive: true });
+    writeFileSync(join(directory, path), text);
+  }
+  return directory;
+}
+
+for (const [files, expected] of [
+  [{}, /^error: the entry file app.ts does not exist/],
+  [{ "app.ts": "\nconst a: = 1;" }, /^error: app.ts:2: /],
+  [{ "app.ts": '\nimport "missing";' }, /^error: app.ts:2: Could not resolve "missing"/],
+  [{ "app.ts": 'import "mongoose";' }, /^error: app.ts:1: mongoose needs TCP sockets/],
+  [{ "app.ts": 'import "fast";', "node_modules/fast/index.js": "", "node_modules/fast/binding.gyp": "" }, /^error: app.ts:1: fast is native code/],
+  [{ "app.ts": 'import "./fast.node";', "fast.node": "" }, /^error: app.ts:1: fast.node is compiled code/],
+  [{ "app.ts": 'import "spin:redis/redis@3.0.0";' }, /^error: .* "package spin:redis@3.0.0;" into wit\//],
+  [{ "app.ts": "", "package.json": "{" }, /^error: package.json is not valid JSON/],
+]) {
+  test(`the build fails with ${expected}`, (context) => {
+    const { status, stderr } = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.ts"], { cwd: project(context, files), encoding: "utf8", timeout: 120_000 });
+    assert.match(stderr, expected);
+    assert.equal(status, 1);
+  });
+}
+
+test("the image gets no secrets, databases, packages or links", (context) => {
+  const kept = [".well-known/a", "public/clock.json", "views/a.ejs"];
+  const left = [".env", "prod.env", "public/.git/HEAD", "node_modules/a/b.js", "package-lock.json", "app.db-wal", "venv/pyvenv.cfg"];
+  const files = Object.fromEntries([...kept, ...left].map((path) => [path, "text"]));
+  const directory = project(context, { ...files, data: "SQLite format 3\0", "tls.pem": "-----BEGIN EC PRIVATE KEY-----" });
+  symlinkSync(".env", join(directory, "link"));
+  assert.deepEqual(projectFiles(directory).map((path) => relative(directory, path)).sort(), kept);
+});
+
+test("a rewritten file keeps its lines and its meaning", () => {
+  const source = `#!/usr/bin/env node
+    const note = (value) => results.push(value)
+    note("é😀 " + __dirname); void note(/^\\p{Lu}$/u.test("Ë"))
+    ;(() => { note(require.main === module) })()
+    for (implicit of [1]) note(implicit)`;
+  const rewritten = rewrite(source, { path: "bin/www", isOwn: true, isEntry: true }, { parse: parseSync, rewritePattern });
+  const [results, discarded] = [[], []];
+  runInNewContext(`"use strict";${rewritten}`, { results, eustonDiscard: (value) => discarded.push(value) });
+  assert.deepEqual(results, ["é😀 /app/bin", true, true, 1]);
+  assert.equal(discarded.length, 5);
+  assert.equal(rewritten.split("\n").length, source.split("\n").length);
+  assert.doesNotMatch(rewritten, /\\p\{/);
+});
+
+test("a package is not loaded during the build if it imports a module that must wait", () => {
+  const graph = { "app.js": ["node_modules/a.js", "node_modules/b.js"], "node_modules/a.js": [], "node_modules/b.js": ["node_modules/c.js"], "node_modules/c.js": [] };
+  const inputs = Object.fromEntries(Object.entries(graph).map(([path, imports]) => [path, { imports: imports.map((one) => ({ path: one, kind: "require-call" })) }]));
+  const code = ["a", "b", "c"].map((name) => `var require_${name} = __commonJS({\n  "node_modules/${name}.js"(exports) {}\n});\n`).join("");
+  assert.deepEqual(packageLoaders({ code, inputs }, ["app.js"]), ["require_a", "require_b"]);
+  assert.deepEqual(packageLoaders({ code, inputs }, ["node_modules/c.js"]), ["require_a"]);
+});

@@ -1,0 +1,31 @@
+#!/bin/sh
+# Checks the types of the adapter and of the template, and runs their unit tests. Installs its packages into target/tools.
+set -eu
+
+root=$(CDPATH='' cd -- "$(dirname -- "$0")/../../../.." && pwd)
+adapter=$root/cli/adapters/typescript
+template=$root/cli/templates/typescript
+export EUSTON_CACHE="${EUSTON_CACHE:-$root/target/tools/frameworks/typescript/cache}"
+# The checks run in a project from the template, so that imports find its packages and the toolchain's.
+project=$root/target/tools/typescript-check
+mkdir -p "$project/.euston"
+cd "$project"
+rm -rf src migrations .euston/typescript
+cp -R "$template/." "$root/cli/templates/migrations" .
+cp -R "$adapter" .euston/typescript
+
+toolchain=$(node --input-type=module -e '
+    import { installPackages, installToolchain } from "./.euston/typescript/build/install.mjs";
+    installPackages();
+    console.log(installToolchain());')
+npm test --silent
+
+ln -s "$toolchain/node_modules" .euston/typescript/node_modules
+cd .euston/typescript
+node --input-type=module -e '
+    import { writeWit } from "./build/snapshot.mjs";
+    writeWit("wit", process.argv[1], []);' "$toolchain"
+node_modules/.bin/jco guest-types wit --quiet --out-dir types
+"$project/node_modules/.bin/tsc" --project tests
+cd "$project"
+node_modules/.bin/tsx --test .euston/typescript/tests/*.test.*
