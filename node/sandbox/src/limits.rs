@@ -22,6 +22,10 @@ pub(crate) const TABLE_ELEMENTS_MAX: usize = 500_000;
 /// The address space of a 32-bit guest.
 const ADDRESS_SPACE: u64 = 1 << 32;
 
+/// The bounds of [`Limits::call_bytes_max`]. The upper one is wasmtime's default, which Spin keeps.
+const CALL_BYTES_AT_LEAST: u64 = 16 << 20;
+const CALL_BYTES_AT_MOST: u64 = 128 << 20;
+
 /// The memory usage and limit of a container or of the whole node.
 #[derive(Debug)]
 pub(crate) struct MemoryAccount {
@@ -284,6 +288,13 @@ impl Limits {
             limit: self.own_limit.min(container.limit()).min(ADDRESS_SPACE),
             free_share: container.left() / instances.max(1),
         }
+    }
+
+    /// Bytes that the guest may pass to the host in one call: half of its memory limit, since the host makes a copy. They
+    /// are measured on the host, because the strings of a list may all point to the same guest memory.
+    pub(crate) fn call_bytes_max(&self) -> u64 {
+        let limit = self.own_limit.min(self.accounts.container.limit());
+        (limit / 2).clamp(CALL_BYTES_AT_LEAST, CALL_BYTES_AT_MOST)
     }
 
     /// Whether the sandbox's memory is exhausted, or is needed elsewhere.

@@ -36,9 +36,6 @@ const HANDLES_MAX: usize = 4_096;
 const COMPONENT_HANDLES_MAX: usize = 10_000;
 /// Random bytes that a guest may ask for in one call; more ends it. Keys and nonces take tens.
 const RANDOM_BYTES_MAX: u64 = 1 << 20;
-/// Bytes that a guest may pass in one call, measured on the host, because the strings of a list may
-/// all point to the same guest memory. The largest real need is a file write of a few MiB.
-const CALL_BYTES_MAX: usize = 16 << 20;
 
 /// What the sandboxes of a container are charged to.
 #[derive(Clone)]
@@ -220,7 +217,8 @@ impl Template {
 fn store<T: Limited>(engine: &Engine, data: T) -> Store<T> {
     let mut store = Store::new(engine, data);
     store.limiter_async(|guest| guest.limits());
-    store.set_hostcall_fuel(CALL_BYTES_MAX);
+    let call_bytes_max = store.data_mut().limits().call_bytes_max();
+    store.set_hostcall_fuel(call_bytes_max as usize);
     store.set_epoch_deadline(1);
     // tokio's own yield: it lets the worker poll timers and I/O before this guest goes on, which
     // waking ourselves would not.

@@ -45,7 +45,7 @@ impl Failure {
             // A host function refused the call: its message says why.
             None => Self::Trap(format!(
                 "the sandbox terminated the guest: {}{place}",
-                host_error(error)
+                host_error(error, limits)
             )),
         }
     }
@@ -79,12 +79,18 @@ fn explain(trap: &Trap) -> String {
 }
 
 /// The innermost message; the outer ones are the backtrace.
-fn host_error(error: &wasmtime::Error) -> String {
+fn host_error(error: &wasmtime::Error, limits: &Limits) -> String {
+    let cause = error.root_cause().to_string();
     match error.downcast_ref() {
         Some(ResourceTableError::Full) => {
             "it exceeded the sandbox's limit on open files, streams and other resources".to_owned()
         }
-        _ => error.root_cause().to_string(),
+        // The type of this error is private to wasmtime.
+        _ if cause.contains("fuel allocated for hostcalls") => format!(
+            "it passed more than {} MiB to the host in one call; the limit is half of its memory limit, within 16 to 128 MiB",
+            limits.call_bytes_max() >> 20
+        ),
+        _ => cause,
     }
 }
 

@@ -19,8 +19,9 @@ pub(crate) mod bindings {
     wasmtime::component::bindgen!({ path: "wit/llm.wit", imports: { default: async } });
 }
 
-/// Spin's parameters for a call that has none.
-const DEFAULT_PARAMS: InferencingParams = InferencingParams {
+/// Spin's parameters for a call that has none. Its SDKs fill in the same for those that a guest omits.
+#[doc(hidden)]
+pub const DEFAULT_PARAMS: InferencingParams = InferencingParams {
     max_tokens: 100,
     repeat_penalty: 1.1,
     repeat_penalty_last_n_token_count: 64,

@@ -10,6 +10,7 @@ use euston_sandbox::{
 };
 use http::request::Parts;
 use http::{Request, Response};
+use std::io::Write;
 use std::sync::Arc;
 
 /// A module for Spin 1 whose handler runs `code`, and returns the response at address 16: status 200, no headers, and the
@@ -148,6 +149,86 @@ async fn spin_1_reaches_todays_backends() {
         ("ftp://shop/", "402 ftp://shop/"),
     ] {
         assert_eq!(send(&container, "POST", "/", url).await, expect);
+    }
+}
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(bytes).unwrap();
+    encoder.finish().unwrap()
+}
+
+#[tokio::test]
+async fn spin_1_follows_redirects_decompresses_and_percent_encodes() {
+    let imports = r#"(import "wasi-outbound-http" "request" (func $request (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32)))"#;
+    // Gets the URL in the body. Responds with the result, or 400 plus its error.
+    let code = "
+        (call $request (i32.const 0) (local.get $body) (local.get $length) (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 0)
+            (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 224))
+        (if (i32.eqz (i32.load8_u (i32.const 224))) (then (return (i32.const 228))))
+        (i32.store (i32.const 16) (i32.add (i32.const 400) (i32.load8_u (i32.const 228))))
+        (i32.store (i32.const 40) (i32.const 0))";
+    let network = MockNetwork(|request: &Request<()>, _: &[u8]| {
+        if request.uri().host() != Some("shop") {
+            return Err(OutboundError::Denied("not the shop".to_owned()));
+        }
+        assert_eq!(request.headers()["accept-encoding"], "gzip");
+        let moved = |to: &str| {
+            Response::builder()
+                .status(301)
+                .header("location", to)
+                .body(full(""))
+        };
+        let packed = |body: Vec<u8>| {
+            Response::builder()
+                .header("content-encoding", "gzip")
+                .body(full(body))
+        };
+        let response = match request.uri().path() {
+            "/old" => moved("/packed"),
+            "/away" => moved("http://bank/"),
+            "/loop" => moved("/loop"),
+            "/packed" => packed([gzip(b"o"), gzip(b"at")].concat()),
+            "/empty" => packed(Vec::new()),
+            "/cut" => packed(gzip(b"oat")[..14].to_vec()),
+            "/large" => packed(gzip(&vec![0; 5 << 20])),
+            _ => Response::builder().body(full(request.uri().to_string())),
+        };
+        Ok(response.unwrap())
+    });
+    let (container, output) = serve(&spin1(imports, code), Extensions::default(), |spec| {
+        spec.memory_limit_bytes = Some(8 << 20);
+        spec.network = Arc::new(network);
+    })
+    .await;
+    for (path, expect, log) in [
+        ("/grün?ü", "200 http://shop/gr%C3%BCn?%C3%BC", ""),
+        ("/a%20b", "200 http://shop/a%20b", ""),
+        ("/old", "200 oat", ""),
+        ("/empty", "200 ", ""),
+        ("/away", "401 ", ""),
+        ("/loop", "404 ", "redirected more than 10 times"),
+        ("/cut", "404 ", "cannot decompress"),
+        ("/large", "404 ", "it is larger than 4194304 bytes"),
+    ] {
+        let url = format!("http://shop{path}");
+        assert_eq!(send(&container, "POST", "/", url).await, expect);
+        assert!(output.stderr().contains(log), "{}", output.stderr());
+    }
+}
+
+#[tokio::test]
+async fn the_size_of_a_call_follows_the_memory_limit() {
+    let code =
+        "(drop (memory.grow (i32.const 320))) (i32.store (i32.const 40) (i32.const 20971520))";
+    for (limit_mib, expect) in [
+        (64, "200 "),
+        (36, "more than 18 MiB to the host in one call"),
+    ] {
+        let limit = |spec: &mut ContainerSpec| spec.memory_limit_bytes = Some(limit_mib << 20);
+        let (container, _) = serve(&spin1("", code), Extensions::default(), limit).await;
+        let response = send(&container, "GET", "/", "").await;
+        assert!(response.contains(expect), "{response:.200}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! The requests and responses of OpenAI's API and of Spin's own. No I/O.
 
 use euston_sandbox::llm::{
-    EmbeddingsResult, EmbeddingsUsage, Error, InferencingParams, InferencingResult,
+    DEFAULT_PARAMS, EmbeddingsResult, EmbeddingsUsage, Error, InferencingParams, InferencingResult,
     InferencingUsage,
 };
 use euston_spin::LlmApi;
@@ -27,14 +27,22 @@ pub(super) fn infer(
     let top_p = number("top-p", params.top_p)?;
     let (path, body) = match api {
         LlmApi::OpenAi => {
-            let body = json!({
+            let mut body = json!({
                 "model": model,
                 "messages": [{"role": "user", "content": prompt}],
                 "max_completion_tokens": params.max_tokens,
-                "frequency_penalty": penalty,
-                "temperature": temperature,
-                "top_p": top_p,
             });
+            // Some models reject these, or `temperature` together with `top_p`. The interface cannot omit one, so a
+            // default value counts as omitted.
+            for (key, value, default) in [
+                ("frequency_penalty", penalty, DEFAULT_PARAMS.repeat_penalty),
+                ("temperature", temperature, DEFAULT_PARAMS.temperature),
+                ("top_p", top_p, DEFAULT_PARAMS.top_p),
+            ] {
+                if value != number(key, default)? {
+                    body[key] = value;
+                }
+            }
             ("/v1/chat/completions", body)
         }
         LlmApi::Spin => {
@@ -202,6 +210,22 @@ mod tests {
         };
         let call = infer(LlmApi::OpenAi, "m", String::new(), params);
         assert!(matches!(call, Err(Error::InvalidInput(why)) if why == "top-p is NaN"));
+    }
+
+    #[test]
+    fn open_ai_gets_only_the_sampling_parameters_that_the_guest_chose() {
+        let body = |params| {
+            let (_, body) = infer(LlmApi::OpenAi, "m", "p".into(), params).unwrap();
+            body.parse::<Value>().unwrap()
+        };
+        let mut expected = json!({"model": "m", "messages": [{"role": "user", "content": "p"}], "max_completion_tokens": 100});
+        let mut params = DEFAULT_PARAMS;
+        assert_eq!(body(params), expected);
+        (params.temperature, expected["temperature"]) = (0.2, json!(0.2));
+        assert_eq!(body(params), expected);
+        (params.top_p, expected["top_p"]) = (0.5, json!(0.5));
+        (params.repeat_penalty, expected["frequency_penalty"]) = (1.5, json!(1.5));
+        assert_eq!(body(params), expected);
     }
 
     #[test]

@@ -1,14 +1,16 @@
 //! `fermyon:spin/http`, over the hooks of `wasi:http`, and the conversions that it shares with the handler.
 
+use super::call::{Call, Failure, failure};
+use super::gzip;
 use super::v1::http::Host;
 use super::v1::http_types::{HttpError, Method, Request, Response};
 use crate::http::buffer::{BODY_BYTES_MAX, Buffer};
 use crate::spec::LogLevel;
 use crate::state::Guest;
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
 use http_body_util::{BodyExt, Full};
-use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, Error, WasiBody, WasiHttpHooks};
+use wasmtime_wasi_http::{Error, WasiBody, WasiHttpHooks};
 
 /// The only methods that the interfaces can express.
 pub(crate) static METHODS: [(Method, http::Method); 7] = [
@@ -62,23 +64,33 @@ impl Host for Guest {
     }
 }
 
-type Failure = (HttpError, String);
-
 async fn send(guest: &mut Guest, request: Request) -> Result<Response, Failure> {
-    let failed = |error: Error| match error {
-        Error::HttpRequestDenied => (HttpError::DestinationNotAllowed, error.to_string()),
-        Error::ConnectionLimitReached => (HttpError::TooManyRequests, error.to_string()),
-        _ => (HttpError::RuntimeError, error.to_string()),
+    let method = METHODS.iter().find(|(own, _)| *own == request.method);
+    let method = method.map(|(_, method)| method.clone()).unwrap_or_default();
+    let mut call = Call::new(
+        (method, &request.uri),
+        header_map(request.headers).map_err(failure)?,
+        request.body.unwrap_or_default().into(),
+        guest.services.network.default_authority(),
+    )?;
+    let (mut head, body) = loop {
+        let (head, body) = exchange(guest, call.request()?).await?.into_parts();
+        if !call.follow(head.status, &head.headers)? {
+            break (head, body);
+        }
     };
     let accounts = guest.limits.accounts();
-    let request = outgoing(request)?;
-    let call = guest
-        .hooks()
-        .send_request(request, None, Box::new(async { Ok(()) }));
-    let (response, _) = Box::into_pin(call).await.map_err(failed)?;
-    let (head, body) = response.into_parts();
-    let body = Buffer::new(accounts, BODY_BYTES_MAX).fill(body).await;
-    let body = body.map_err(|error| (HttpError::RuntimeError, format!("its response {error}")))?;
+    let body = Buffer::new(accounts.clone(), BODY_BYTES_MAX)
+        .fill(body)
+        .await;
+    let mut body = body.map_err(|error| failure(format!("its response {error}")))?;
+    if gzip::is_encoded(&head.headers) && !body.as_ref().is_empty() && !call.is_chained() {
+        let decoded = gzip::decode(body.as_ref(), Buffer::new(accounts, BODY_BYTES_MAX)).await;
+        body =
+            decoded.map_err(|error| failure(format!("cannot decompress its response: {error}")))?;
+        head.headers.remove(header::CONTENT_ENCODING);
+        head.headers.remove(header::CONTENT_LENGTH);
+    }
     Ok(Response {
         status: head.status.as_u16(),
         headers: Some(header_list(&head.headers)),
@@ -87,41 +99,27 @@ async fn send(guest: &mut Guest, request: Request) -> Result<Response, Failure> 
     })
 }
 
-fn outgoing(request: Request) -> Result<http::Request<WasiBody>, Failure> {
-    let is_valid = |uri: &Uri| {
-        request.uri.starts_with('/') || matches!(uri.scheme_str(), Some("http" | "https"))
-    };
-    let Some(uri) = request.uri.parse().ok().filter(is_valid) else {
-        let reason = "its URL must begin with http://, https:// or /";
-        return Err((HttpError::InvalidUrl, reason.to_owned()));
-    };
-    let mut headers =
-        header_map(request.headers).map_err(|reason| (HttpError::RuntimeError, reason))?;
-    for name in DEFAULT_FORBIDDEN_HEADERS
-        .iter()
-        .chain([&header::CONTENT_LENGTH])
-    {
-        headers.remove(name);
-    }
-    let body = Bytes::from(request.body.unwrap_or_default());
-    let host = uri
-        .authority()
-        .and_then(|authority| authority.as_str().rsplit('@').next()?.parse().ok());
-    let length = (!body.is_empty()).then(|| HeaderValue::from(body.len()));
-    for (name, value) in [(header::HOST, host), (header::CONTENT_LENGTH, length)] {
-        if let Some(value) = value {
-            let inserted = headers.try_insert(name, value);
-            inserted.map_err(|error| (HttpError::RuntimeError, error.to_string()))?;
-        }
-    }
-    let mut outgoing = http::Request::new(
+/// Sends one request of a call. The network checks each against the allowed hosts.
+async fn exchange(
+    guest: &mut Guest,
+    request: http::Request<Bytes>,
+) -> Result<http::Response<WasiBody>, Failure> {
+    let request = request.map(|body| {
         Full::new(body)
             .map_err(|never| match never {})
-            .boxed_unsync(),
-    );
-    if let Some((_, method)) = METHODS.iter().find(|(own, _)| *own == request.method) {
-        *outgoing.method_mut() = method.clone();
+            .boxed_unsync()
+    });
+    let sent = guest
+        .hooks()
+        .send_request(request, None, Box::new(async { Ok(()) }));
+    match Box::into_pin(sent).await {
+        Ok((response, _)) => Ok(response),
+        Err(error @ Error::HttpRequestDenied) => {
+            Err((HttpError::DestinationNotAllowed, error.to_string()))
+        }
+        Err(error @ Error::ConnectionLimitReached) => {
+            Err((HttpError::TooManyRequests, error.to_string()))
+        }
+        Err(error) => Err(failure(error)),
     }
-    (*outgoing.uri_mut(), *outgoing.headers_mut()) = (uri, headers);
-    Ok(outgoing)
 }

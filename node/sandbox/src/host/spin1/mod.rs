@@ -2,6 +2,8 @@
 //!
 //! [`http`] is the client. The other adapters are beside their backends: in `variables`, `keyvalue` and `databases`.
 
+mod call;
+mod gzip;
 pub(crate) mod http;
 
 use super::HasGuest;
