@@ -35,9 +35,26 @@ from ._backend import Rows, Session, Value, current, integer, text
 from ._sql import WRITES, Statement, analyze, split
 
 __all__ = [
-    "Binary", "Connection", "Cursor", "DataError", "DatabaseError", "Error", "IntegrityError", "InterfaceError",
-    "InternalError", "NotSupportedError", "OperationalError", "ProgrammingError", "Row", "Warning",
-    "apilevel", "connect", "paramstyle", "sqlite_version", "sqlite_version_info", "threadsafety",
+    "Binary",
+    "Connection",
+    "Cursor",
+    "DataError",
+    "DatabaseError",
+    "Error",
+    "IntegrityError",
+    "InterfaceError",
+    "InternalError",
+    "NotSupportedError",
+    "OperationalError",
+    "ProgrammingError",
+    "Row",
+    "Warning",
+    "apilevel",
+    "connect",
+    "paramstyle",
+    "sqlite_version",
+    "sqlite_version_info",
+    "threadsafety",
 ]
 
 apilevel, threadsafety, paramstyle = "2.0", 1, "qmark"
@@ -126,13 +143,15 @@ class Connection:
         try:
             rows = session.execute(sql, values)
         except OperationalError as error:
+            if self._levels and statement.verb == "ROLLBACK" and statement.savepoint is None:
+                # Closing the session ends the transaction, if the error has not.
+                self._session, self._levels = None, []
+                session.close()
+                return [], []
             # SQLite ends a transaction by itself after some errors.
-            if "no transaction is active" not in str(error) or not self._levels:
-                raise
-            self._set_levels([])
-            if statement.verb != "ROLLBACK":
-                raise
-            return [], []
+            if "no transaction is active" in str(error):
+                self._set_levels([])
+            raise
         self._set_levels(levels_after(self._levels, statement))
         return rows
 

@@ -27,9 +27,7 @@ def warn(message: str) -> None:
     say(f"warning: {message}")
 
 
-def attempt(
-    command: Sequence[str | Path], env: Mapping[str, str] | None = None, cwd: Path | None = None
-) -> subprocess.CompletedProcess[str]:
+def attempt(command: Sequence[str | Path], env: Mapping[str, str] | None = None, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
     """Runs a command with `env` added to the environment, and captures its output."""
     try:
         return subprocess.run(

@@ -201,7 +201,11 @@ def describe(error: BaseException) -> str:
     advice = ""
     if isinstance(error, ModuleNotFoundError):
         is_standard = (error.name or "").partition(".")[0] in sys.stdlib_module_names
-        advice = f"\nPython on WASI lacks {error.name}." if is_standard else "\nRequire its package, unless that is a server or a development tool: an image has none."
+        advice = (
+            f"\nPython on WASI lacks {error.name}."
+            if is_standard
+            else "\nRequire its package, unless that is a server or a development tool: an image has none."
+        )
     elif isinstance(error, KeyError) and summary.stack and "os.environ" in text:
         advice = "\nSet the variable in euston.toml or with --env."
     return f"cannot import the application with Python {version}:\n{text}{advice}"

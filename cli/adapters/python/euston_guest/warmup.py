@@ -13,6 +13,7 @@ from .compat.storage import warn_of_file
 LATE_IMPORTS = {
     "sys": ["_strptime", "encodings.idna", "encodings.latin_1", "encodings.ascii", "encodings.utf_8_sig", "_colorize"],
     "anyio": ["anyio._backends._asyncio", "anyio.to_thread", "anyio._core._synchronization", "anyio._core._streams"],
+    "fastapi": ["fastapi.telemetry._runtime"],
     "jinja2": ["jinja2.ext", "jinja2.debug"],
     "requests": ["netrc"],
     "sqlalchemy": ["euston.sqlalchemy"],
@@ -44,6 +45,11 @@ def warm_application(app: Any) -> None:
         for name in app.jinja_env.list_templates()[:TEMPLATES_MAX]:
             with contextlib.suppress(Exception):
                 app.jinja_env.get_template(name)
+    if "starlette.applications" in sys.modules and isinstance(app, sys.modules["starlette.applications"].Starlette):
+        # FastAPI analyses an included router's endpoints when it first looks for a route.
+        for route in app.routes:
+            with contextlib.suppress(Exception):
+                route.matches({"type": "http", "method": "GET", "path": "/\0", "root_path": "", "headers": []})
     if orm := sys.modules.get("sqlalchemy.orm"):
         with contextlib.suppress(Exception):
             orm.configure_mappers()

@@ -66,6 +66,15 @@ def test_a_with_block_commits_or_rolls_back():
     assert [dict(row) for row in reader.execute("SELECT * FROM t")] == [{"id": 1, "name": "kept"}]
 
 
+def test_a_transaction_that_sqlite_has_ended_can_be_rolled_back():
+    connection = db.connect()
+    with pytest.raises(db.IntegrityError), connection:
+        connection.execute("INSERT OR ROLLBACK INTO t (name) VALUES ('a'), ('a')")
+    connection.execute("INSERT INTO t (name) VALUES ('undone')")
+    connection.rollback()
+    assert connection.execute("SELECT * FROM t").fetchall() == []
+
+
 @pytest.mark.parametrize(("value", "error"), [(2**63, OverflowError), ("\ud800", UnicodeError), (object(), db.ProgrammingError)])
 def test_a_value_that_would_trap_the_sandbox_raises(value, error):
     with pytest.raises(error):

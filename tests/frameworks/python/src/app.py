@@ -1,25 +1,28 @@
-"""One application for the end-to-end test. INTERFACE chooses between its ASGI and its WSGI routes."""
-
-import os
+"""One application for the end-to-end test."""
 
 import django_site
 import fastapi_site
 import flask_site
 import uvicorn
+from asgiref.wsgi import WsgiToAsgi
 
 
-async def asgi(scope, receive, send):
-    site = django_site.asgi if scope.get("path", "").startswith("/django/") else fastapi_site.app
-    await site(scope, receive, send)
+async def broken(_scope, _receive, send):
+    await send({"type": "http.response.start", "status": 200})
+    await send({"type": "http.response.body", "body": b"first", "more_body": True})
+    raise ValueError("in the middle")
 
 
-def wsgi(environ, start_response):
-    site = django_site.wsgi if environ["PATH_INFO"].startswith("/django/") else flask_site.app
-    return site(environ, start_response)
+SITES = {"broken": broken, "django": django_site.asgi, "django-wsgi": WsgiToAsgi(django_site.wsgi), "flask": WsgiToAsgi(flask_site.app)}
 
 
-flask_site.app.secret_key = os.environ["SECRET_KEY"]
-app = wsgi if os.environ["INTERFACE"] == "wsgi" else asgi
+async def app(scope, receive, send):
+    prefix = scope.get("path", "/").split("/")[1]
+    if prefix in SITES:
+        await SITES[prefix]({**scope, "root_path": f"/{prefix}"}, receive, send)
+    else:
+        await fastapi_site.app(scope, receive, send)
+
 
 if __name__ == "__main__":
     uvicorn.run(app)

@@ -1,7 +1,6 @@
 import asyncio
 import contextlib
 import hashlib
-import random
 import time
 from typing import Annotated
 
@@ -62,7 +61,8 @@ def open_session():
         yield session
 
 
-@app.api_route("/lifespan", methods=["GET", "HEAD"])
+@app.get("/lifespan")
+@app.head("/lifespan")
 async def state(request: Request):
     return request.state.greeting
 
@@ -91,13 +91,11 @@ async def digest(request: Request):
 
 
 @app.get("/stream")
-async def stream(fail: bool = False):
+async def stream():
     async def parts():
         yield "first\n"
         while store.get("continue") is None:
             await asyncio.sleep(0.05)
-        if fail:
-            raise ValueError("in the middle")
         yield "second\n"
 
     return StreamingResponse(parts())
@@ -169,14 +167,9 @@ async def threads():
     return [await asyncio.to_thread(int, "1"), await loop.run_in_executor(None, int, "2"), await asyncio.to_thread(asyncio.run, nested())]
 
 
-@app.get("/random")
-def number():
-    return random.getrandbits(64)
-
-
 @app.get("/fail")
 def fail():
-    print("about to fail", end="")
+    print("about to fail")
     return 1 / 0
 
 
@@ -186,7 +179,7 @@ async def call(url: str, timeout: float = 60):
         async with httpx.AsyncClient(timeout=timeout) as client:
             return (await client.get(url)).text
     except httpx.HTTPError as error:
-        return type(error).__name__
+        return f"{type(error).__name__}: {error}"
 
 
 @app.get("/httpx/post")

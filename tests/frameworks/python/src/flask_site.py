@@ -2,7 +2,6 @@ import datetime
 import hashlib
 import importlib.metadata
 import sqlite3
-import time
 import urllib.error
 import urllib.request
 import zoneinfo
@@ -13,9 +12,8 @@ import jwt
 import requests
 import yaml
 
-from euston import kv
-
 app = flask.Flask(__name__)
+app.secret_key = "a secret of at least thirty-two bytes"
 
 
 @app.get("/page/<name>")
@@ -31,32 +29,10 @@ def session():
     return response
 
 
-@app.post("/digest")
-def digest():
-    return hashlib.sha256(flask.request.get_data()).hexdigest()
-
-
-@app.get("/stream")
-def stream():
-    def parts():
-        yield "first\n"
-        while kv.Store().get("continue") is None:
-            time.sleep(0.05)
-        yield "second\n"
-
-    return parts()
-
-
-@app.get("/sleep")
-def sleep():
-    time.sleep(float(flask.request.args["seconds"]))
-    return "awake"
-
-
 @app.get("/async")
 async def asynchronous():
     async with httpx.AsyncClient(timeout=60) as client:
-        return (await client.get("http://my-app/page/async")).text
+        return (await client.get("http://my-app/flask/page/async")).text
 
 
 @app.get("/library")

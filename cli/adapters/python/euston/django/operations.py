@@ -32,9 +32,7 @@ TIME_STARTS = {"hour": "%%H:00:00", "minute": "%%H:%%M:00", "second": "%%H:%%M:%
 class DatabaseOperations(operations.DatabaseOperations):  # type: ignore[misc]
     def _apply(self, template: str, sql: str, params: Any, tzname: str | None = None) -> Sql:
         if tzname and tzname != self.connection.timezone_name:
-            raise NotSupportedError(
-                f"the replicated database cannot convert times to {tzname}; compare with a range, or pass tzinfo=datetime.UTC"
-            )
+            raise NotSupportedError(f"the replicated database cannot convert times to {tzname}; compare with a range, or pass tzinfo=datetime.UTC")
         # SQLite would round 23:59:59.9996 up to the next day.
         operand = f"substr({sql}, 1, CASE WHEN substr({sql}, 3, 1) = ':' THEN 8 ELSE 19 END)"
         return template.format(operand), tuple(params) * 2 * template.count("{0}")

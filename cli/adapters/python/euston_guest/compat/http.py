@@ -2,6 +2,7 @@
 
 import io
 import ssl
+from collections.abc import Iterator
 from typing import Any
 
 from ..host.client import ConnectError, ConnectTimeout, Request, send_blocking
@@ -38,12 +39,15 @@ class HostSocket:
         self.written += data
 
     def makefile(self, *_mode: object) -> io.BufferedReader:
+        return io.BufferedReader(PartReader(self.exchange()))
+
+    def exchange(self) -> Iterator[bytes]:
         method, target, headers, content = parse_request(bytes(self.written))
         self.written.clear()
         if "://" in target.partition("?")[0] and not target.startswith("/"):
             raise ConnectError(PROXY_REFUSAL)
         request = Request(method, self.scheme, self.authority, target, headers, self.connect_timeout, self.read_timeout)
-        return io.BufferedReader(PartReader(format_response(method, *send_blocking(request, [content]))))
+        yield from format_response(method, *send_blocking(request, [content]))
 
     def close(self) -> None:
         """The response's file outlives the socket."""

@@ -15,9 +15,7 @@ from .scheduler import DROPPED, SCHEDULER
 READ_BYTES = 64 << 10
 WRITE_BYTES_MAX = 256 << 10
 # wasi:http rejects these, because the host manages connections.
-HOST_HEADERS = frozenset(
-    b"connection keep-alive proxy-authenticate proxy-authorization proxy-connection transfer-encoding upgrade host http2-settings".split()
-)
+HOST_HEADERS = frozenset(b"connection keep-alive proxy-authenticate proxy-authorization proxy-connection transfer-encoding upgrade host http2-settings".split())
 SUCCESS = Ok(None)
 
 new_trailers = wit.result_option_wasi_http_types_0_3_0_fields_wasi_http_types_0_3_0_error_code_future

@@ -2,6 +2,7 @@
 
 import re
 import ssl
+import weakref
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -77,9 +78,8 @@ def nanoseconds(seconds: float | None) -> int | None:
     return None if seconds is None else int(min(max(seconds, 0), TIMEOUT_SECONDS_MAX) * 1e9)
 
 
-def head(response_headers: Any) -> Headers:
-    with response_headers as fields:
-        return [(name.encode(), value) for name, value in fields.copy_all()]
+def encode(entries: list[tuple[str, bytes]]) -> Headers:
+    return [(name.encode(), value) for name, value in entries]
 
 
 async def send(request: Request, content: AsyncIterable[bytes] | None) -> tuple[int, Headers, AsyncIterator[bytes]]:
@@ -111,7 +111,7 @@ async def send(request: Request, content: AsyncIterable[bytes] | None) -> tuple[
         if isinstance(error, Err):
             raise failures[0] if failures else request.fail(error.value) from None
         raise
-    status, headers = response.get_status_code(), head(response.get_headers())
+    status, headers = response.get_status_code(), encode(response.get_headers().copy_all())
     return status, headers, parts(BodyReader(response, request.fail))
 
 
@@ -135,7 +135,7 @@ def send_blocking(request: Request, content: Iterable[bytes]) -> tuple[int, Head
     if type(result.value) is not Ok:
         raise request.fail(result.value.value)
     with result.value.value as response:
-        return response.status(), head(response.headers()), BlockingBody(response.consume(), request)
+        return response.status(), encode(response.headers().entries()), BlockingBody(response.consume(), request)
 
 
 def upload_blocking(body: Any, content: Iterable[bytes], arrival: Any) -> None:
@@ -157,11 +157,13 @@ def upload_blocking(body: Any, content: Iterable[bytes], arrival: Any) -> None:
 
 class BlockingBody(Iterator[bytes]):
     def __init__(self, body: Any, request: Request) -> None:
-        self.body, self.stream, self.request = body, body.stream(), request
+        self.stream, self.request = body.stream(), request
+        # The host traps if a body is dropped before its stream, and the garbage collector keeps no order.
+        self.close = weakref.finalize(self, drop_in_order, self.stream, body)
 
     def __next__(self) -> bytes:
         try:
-            while self.stream:
+            while self.close.alive:
                 if part := self.stream.blocking_read(READ_BYTES):
                     return bytes(part)
         except Err as error:
@@ -171,10 +173,7 @@ class BlockingBody(Iterator[bytes]):
                     raise self.request.fail(blocking_types.http_error_code(cause) or cause.to_debug_string()) from None
         raise StopIteration
 
-    def close(self) -> None:
-        # The host traps if a body is dropped before its stream.
-        if self.stream:
-            with self.body, self.stream:
-                self.stream = None
 
-    __del__ = close
+def drop_in_order(*resources: Any) -> None:
+    for resource in resources:
+        resource.__exit__(None, None, None)

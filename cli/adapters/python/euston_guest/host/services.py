@@ -69,7 +69,7 @@ class Session:
 
     def execute(self, sql: str, parameters: Sequence[Value]) -> Rows:
         if self.release and self.request is not REQUEST.get():
-            raise sqlite3.OperationalError("database is locked: another request has a transaction on this connection")
+            raise sqlite3.ProgrammingError("another request has a transaction on this connection")
         try:
             result = self.connection.execute(sql, [VALUES[type(value)](value) for value in parameters])
         except Err as error:
@@ -93,7 +93,8 @@ class Session:
 
     def close(self) -> None:
         self.ended()
-        self.connection.__exit__(None, None, None)
+        # Its finalizer closes it, unless the garbage collector already has.
+        del self.connection
 
 
 def end_request() -> None:

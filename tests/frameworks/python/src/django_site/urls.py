@@ -33,8 +33,8 @@ def fail(_request):
 
 
 urlpatterns = [
-    path("django/migrate", migrate),
-    path("django/users/<name>", add_user),
-    path("django/count", count),
-    path("django/fail", fail),
+    path("migrate", migrate),
+    path("users/<name>", add_user),
+    path("count", count),
+    path("fail", fail),
 ]

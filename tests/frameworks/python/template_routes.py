@@ -1,0 +1,47 @@
+"""The end-to-end test adds these routes to the template. Their top-level code needs a sandbox."""
+
+import hashlib
+import os
+import random
+import time
+
+import flask
+from app import app
+
+from euston import db, kv
+
+SECRET_KEY = os.environ["SECRET_KEY"]
+db.connect().execute("CREATE TABLE IF NOT EXISTS started (id)")
+FIRST_NUMBER = random.getrandbits(64)
+
+
+@app.get("/secret")
+def secret():
+    return SECRET_KEY
+
+
+@app.get("/random")
+def number():
+    return str(FIRST_NUMBER)
+
+
+@app.post("/digest")
+def digest():
+    return hashlib.sha256(flask.request.get_data()).hexdigest()
+
+
+@app.get("/stream")
+def stream():
+    def parts():
+        yield "first\n"
+        while kv.Store().get("continue") is None:
+            time.sleep(0.05)
+        yield "second\n"
+
+    return parts()
+
+
+@app.post("/kv/continue")
+def proceed():
+    kv.Store().set("continue", "1")
+    return ""
