@@ -55,6 +55,7 @@ pub(super) struct Object {
     #[serde(skip)]
     pub(super) is_structured: bool,
     /// See [`WAITING`].
+    #[serde(skip)]
     pub(super) is_waiting: bool,
     /// See [`config::Controls::withheld`].
     #[serde(skip)]
