@@ -162,7 +162,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=300))]
     load_seconds: u64,
 
-    /// Interleaved rounds to take the median of [default: 3 for `guests`, `calls` and `server`, 10 for `metrics`]
+    /// Interleaved rounds to take the median of [default: 3 for `guests`, `calls`, `events` and `server`, 10 for `metrics`]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: Option<u32>,
 
@@ -428,7 +428,8 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
         report.data = Some(rows.into());
     }
     if wants(Part::Events) {
-        report.events = Some(Box::pin(events::measure(&at, &args.events, seconds)).await);
+        report.events =
+            Some(Box::pin(events::measure(&at, &args.events, (seconds, args.rounds()))).await);
     }
     if wants(Part::Zero) {
         progress(&format!("first bytes of {} idle applications", args.apps));

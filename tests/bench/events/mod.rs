@@ -3,11 +3,10 @@
 mod broker;
 mod nats;
 mod producer;
+mod rate;
 
 use std::cell::Cell;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail, ensure};
@@ -18,16 +17,13 @@ use tokio::time::{sleep, timeout};
 
 use crate::cluster::Setting;
 use crate::counters::Counters;
-use crate::load::Load;
 use crate::machine::{cpu_ticks, resident_bytes};
 use crate::progress;
 use crate::rows::{Figure, Row, Rows, latency};
 use crate::servers::until;
 use broker::{Broker, CORE, TRIGGERS};
-use nats::Nats;
-use producer::{Producer, flood};
+use producer::Producer;
 
-const PRODUCERS: usize = 64;
 /// More producers make larger batches, which fill a backlog sooner.
 const BACKLOG_PRODUCERS: usize = 512;
 /// A slow machine measures a smaller backlog.
@@ -86,32 +82,33 @@ enum Case {
 pub(crate) async fn measure(
     at: &Setting<'_>,
     selection: &Selection,
-    seconds: Duration,
+    (seconds, rounds): (Duration, u32),
 ) -> Vec<Row> {
     let mut rows = Rows(Vec::new());
-    let wants_rate = selection.events.contains(&Case::Rate);
-    if let Some(program) = selection.nats.as_ref().filter(|_| wants_rate) {
-        progress("events, NATS");
-        let result = Box::pin(nats_rate(at, program, seconds, &mut rows)).await;
-        rows.note_failure("NATS", result);
-    }
     for case in &selection.events {
         let name = format!("events-{case:?}").to_lowercase();
         progress(&name);
         let result = async {
-            let (broker, rows) = (Box::pin(Broker::start(at, &name)).await?, &mut rows);
+            let (start, rows) = (async || Box::pin(Broker::start(at, &name)).await, &mut rows);
             match case {
-                Case::Rate => Box::pin(rate(at, &broker, seconds, rows)).await,
-                Case::Zero => Box::pin(zero(at, &broker, selection.subscribers, rows)).await,
-                Case::Idle => Box::pin(idle(&broker, selection.triggers, seconds, rows)).await,
-                Case::Backlog | Case::Delayed => {
-                    Box::pin(backlog(
+                Case::Rate => {
+                    Box::pin(rate::measure(
                         at,
-                        &broker,
-                        (selection.backlog, *case == Case::Delayed),
+                        selection.nats.as_deref(),
+                        (seconds, rounds),
                         rows,
                     ))
                     .await
+                }
+                Case::Zero => {
+                    Box::pin(zero(at, &start().await?, selection.subscribers, rows)).await
+                }
+                Case::Idle => {
+                    Box::pin(idle(&start().await?, selection.triggers, seconds, rows)).await
+                }
+                Case::Backlog | Case::Delayed => {
+                    let events = (selection.backlog, *case == Case::Delayed);
+                    Box::pin(backlog(at, &start().await?, events, rows)).await
                 }
             }
         };
@@ -119,80 +116,6 @@ pub(crate) async fn measure(
         rows.note_failure(&name, result);
     }
     rows.0
-}
-
-fn add_delivered(rows: &mut Rows, name: &str, (load, value): (Load, f64)) {
-    rows.push(&format!("{name}, consumed"), Figure::Load(load));
-    let unit = "deliveries/s";
-    rows.push(&format!("{name}, consumed"), Figure::Amount { value, unit });
-}
-
-async fn nats_rate(
-    at: &Setting<'_>,
-    program: &Path,
-    seconds: Duration,
-    rows: &mut Rows,
-) -> anyhow::Result<()> {
-    let dir = at.scratch.join("nats");
-    std::fs::create_dir(&dir)?;
-    let (nats, delivered) = (Nats::start(program, &dir).await?, AtomicU64::new(0));
-    let run = async |servers: &[std::net::SocketAddr]| {
-        let servers = servers.iter().cycle().take(PRODUCERS);
-        let mut producers = try_join_all(servers.map(|one| nats::Client::connect(*one))).await?;
-        flood(&mut producers, seconds, &delivered).await
-    };
-    let leader = [nats.leader];
-    rows.push("NATS, leader", Figure::Load(run(&leader).await?.0));
-    rows.push(
-        "NATS, any server",
-        Figure::Load(run(&nats.addresses).await?.0),
-    );
-    tokio::select! {
-        result = run(&leader) => add_delivered(rows, "NATS", result?),
-        result = nats.consume(&delivered) => result?,
-    }
-    Ok(())
-}
-
-async fn rate(
-    at: &Setting<'_>,
-    broker: &Broker,
-    seconds: Duration,
-    rows: &mut Rows,
-) -> anyhow::Result<()> {
-    broker.subscribe_absent().await?;
-    let (leader, delivered) = (
-        [broker.servers.leader(at).await?],
-        Arc::new(AtomicU64::new(0)),
-    );
-    let mut direct = broker.producers(&leader, PRODUCERS).await?;
-    let mut spread = broker
-        .producers(&broker.servers.addresses, PRODUCERS)
-        .await?;
-    for (name, producers) in [("leader", &mut direct), ("any server", &mut spread)] {
-        let (load, _) = flood(producers, seconds, &delivered).await?;
-        rows.push(&format!("Euston, {name}"), Figure::Load(load));
-    }
-    let mut pods = broker.pod_producers(PRODUCERS).await?;
-    let (load, _) = flood(&mut pods, seconds, &delivered).await?;
-    rows.push("Euston, from a pod", Figure::Load(load));
-
-    // A new Trigger of the same name starts without a backlog.
-    let delete = http::Request::delete(format!("{TRIGGERS}/bench")).body(Vec::new())?;
-    broker.servers.client.request_text(delete).await?;
-    let counter = delivered.clone();
-    let count = move |_: &http::HeaderMap| {
-        counter.fetch_add(1, Ordering::Relaxed);
-    };
-    let _sink = broker.serve_sink(count).await?;
-    broker.subscribe([("bench".into(), "sink".into())]).await?;
-    let mut direct = broker.producers(&leader, PRODUCERS).await?;
-    add_delivered(
-        rows,
-        "Euston",
-        flood(&mut direct, seconds, &delivered).await?,
-    );
-    Ok(())
 }
 
 async fn zero(at: &Setting<'_>, broker: &Broker, apps: u32, rows: &mut Rows) -> anyhow::Result<()> {

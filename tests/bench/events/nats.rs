@@ -24,7 +24,7 @@ const API_RESPONSE_MAX: Duration = Duration::from_secs(2);
 
 /// Dropping it kills the processes.
 pub(super) struct Nats {
-    _processes: Vec<Process>,
+    pub(super) processes: Vec<Process>,
     pub(super) addresses: Vec<SocketAddr>,
     /// Of the stream.
     pub(super) leader: SocketAddr,
@@ -67,7 +67,7 @@ impl Nats {
         })
         .await?;
         Ok(Self {
-            _processes: processes,
+            processes,
             leader: addresses[leader.context("the stream has no leader")?],
             addresses,
         })

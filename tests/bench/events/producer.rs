@@ -11,6 +11,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::net::TcpStream;
 use tokio::time::{sleep_until, timeout};
 
+use crate::counters::{Counters, Usage};
 use crate::load::{self, Load};
 
 /// The data of each event.
@@ -89,13 +90,22 @@ impl Producer for HttpProducer {
     }
 }
 
-/// Publishes for `seconds` after a warm-up. Also returns the increase of `delivered` per second in that time.
+pub(super) struct Flood {
+    pub(super) load: Load,
+    pub(super) deliveries_per_second: f64,
+    /// Per event, like the next.
+    pub(super) cpu_micros: f64,
+    pub(super) context_switches: f64,
+}
+
+/// Publishes for `seconds` after a warm-up. `pids` are the processes whose usage is counted.
 #[allow(clippy::cast_precision_loss)] // far below 2^52
 pub(super) async fn flood(
     producers: &mut [impl Producer],
     seconds: Duration,
     delivered: &AtomicU64,
-) -> anyhow::Result<(Load, f64)> {
+    pids: &[u32],
+) -> anyhow::Result<Flood> {
     let (begin, connections) = (Instant::now() + WARM_UP, producers.len());
     let end = begin + seconds;
     let runs = producers.iter_mut().map(|producer| async move {
@@ -111,13 +121,26 @@ pub(super) async fn flood(
     });
     let counters = async {
         let read = || (load::cpu_seconds(), delivered.load(Ordering::Relaxed));
+        let counters = || {
+            pids.iter()
+                .map(|pid| Counters::read(*pid))
+                .collect::<anyhow::Result<Vec<_>>>()
+        };
         sleep_until(begin.into()).await;
-        let before = read();
+        let (first, before) = (counters()?, read());
         sleep_until(end.into()).await;
-        let after = read();
-        Ok((after.0 - before.0, after.1 - before.1))
+        let (after, last) = (read(), counters()?);
+        let usages = last
+            .iter()
+            .zip(&first)
+            .map(|(last, first)| last.since(first));
+        Ok((
+            after.0 - before.0,
+            after.1 - before.1,
+            Vec::from_iter(usages),
+        ))
     };
-    let (runs, (cpu, delivered)) = futures::try_join!(try_join_all(runs), counters)?;
+    let (runs, (cpu, delivered, usages)) = futures::try_join!(try_join_all(runs), counters)?;
     let mut micros = load::histogram()?;
     for run in runs {
         micros.add(run)?;
@@ -133,5 +156,12 @@ pub(super) async fn flood(
         p99_micros: micros.value_at_quantile(0.99),
         generator_cpu_percent: 100.0 * cpu / seconds,
     };
-    Ok((load, delivered as f64 / seconds))
+    let per_event =
+        |of: fn(&Usage) -> u64| usages.iter().map(of).sum::<u64>() as f64 / micros.len() as f64;
+    Ok(Flood {
+        load,
+        deliveries_per_second: delivered as f64 / seconds,
+        cpu_micros: per_event(|usage| usage.cpu_micros),
+        context_switches: per_event(|usage| usage.context_switches),
+    })
 }
