@@ -9,6 +9,8 @@ use serde_json::Value;
 use super::json::{number, text};
 
 const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(600);
+/// The controller lists in it the filters of releases that were rolled back.
+const WITHHELD: &str = "euston.dev/withheld";
 
 pub(super) fn has(object: &Value, flag: &str) -> bool {
     object["metadata"]["annotations"][flag] == "true"
@@ -47,6 +49,16 @@ pub(super) fn paused(kind: &str, object: &Value) -> Option<String> {
             arguments(kind, object)
         )
     })
+}
+
+/// For a Trigger after a rollback.
+pub(super) fn withheld(trigger: &Value) -> Option<String> {
+    let meta = &trigger["metadata"];
+    Some(format!(
+        "Trigger {} does not deliver remaining events of its former filters {}. They count as delayed until a release subscribes again",
+        text(&meta["name"]),
+        meta["annotations"][WITHHELD].as_str()?
+    ))
 }
 
 /// For an object that is no longer declared, to follow its name. `None` if it is about to be deleted.

@@ -154,8 +154,8 @@ impl Changes {
                 );
                 if live["spec"]["filter"]["attributes"] != object["spec"]["filter"]["attributes"] {
                     warnings.push(format!(
-                        "{kind} {name} changes its filter but keeps one backlog: the new handler gets earlier events, and after a \
-                         rollback the old handler gets later ones. A subscription with another name keeps them apart"
+                        "{kind} {name} changes its filter but keeps one backlog: the new handler gets the events that wait \
+                         in it. A subscription with another name keeps them apart"
                     ));
                 }
             }
@@ -290,10 +290,17 @@ pub(crate) async fn wait_for_release(
     application: &str,
     set: &Value,
 ) -> anyhow::Result<Vec<String>> {
+    let triggers = async || target.list("Trigger", &selector(application)).await;
     match of_release(set) {
         // The controller needs no rights of the user's.
-        Some(wanted) if target.list("Trigger", &selector(application)).await.is_ok() => {
-            wait(target, application, listed(set), &wanted).await
+        Some(wanted) if triggers().await.is_ok() => {
+            let mut warnings = wait(target, application, listed(set), &wanted).await?;
+            let all = triggers().await?;
+            let current = all
+                .iter()
+                .filter(|one| is_among(&wanted, Kind::Trigger, one));
+            warnings.extend(current.filter_map(event_warnings::withheld));
+            Ok(warnings)
         }
         _ => Ok(Vec::new()),
     }
