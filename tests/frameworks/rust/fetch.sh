@@ -1,0 +1,9 @@
+#!/bin/sh
+# Fetches the crates of the Rust template, which the quick start's test builds offline.
+# Those that the example guests have keep their versions, so that they are compiled once.
+set -eu
+root=$(CDPATH='' cd -- "$(dirname -- "$0")/../../.." && pwd)
+project=$(mktemp -d)
+trap 'rm -rf "$project"' EXIT
+cp -R "$root/cli/templates/rust/Cargo.toml" "$root/cli/templates/rust/src" "$root/wasm-examples/Cargo.lock" "$project"
+cargo fetch --quiet --manifest-path "$project/Cargo.toml"
