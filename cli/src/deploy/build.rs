@@ -104,7 +104,7 @@ impl Build {
 
 /// Errors are reported after the build, which may write the files.
 fn variable_names(args: &DeployArgs) -> Vec<String> {
-    let env = variables::load(args, None, &mut Vec::new()).unwrap_or_default();
+    let (env, _) = variables::load(args, None, &mut Vec::new()).unwrap_or_default();
     let events = args
         .project
         .as_ref()

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, bail};
 use euston_machine::text_file;
-use euston_project::values::{self, SecretReference, Variable};
+use euston_project::env_file::{self, EnvFile, Outside};
+use euston_project::values::{SecretReference, Variable};
 use euston_spin::{App, variable_env_name};
 
 use super::args::DeployArgs;
@@ -26,16 +27,24 @@ struct Loader<'a> {
     app: Option<&'a App>,
     inputs: &'a mut Vec<PathBuf>,
     env: Environment,
+    /// What the environment files have set so far, which later ones may refer to.
+    from_files: BTreeMap<String, String>,
+    warnings: Vec<String>,
 }
 
-/// Adds the files that it reads to `inputs`. Flags override the project.
+/// Also returns warnings, and adds the files that it reads to `inputs`. Flags override the project.
 pub(super) fn load(
     args: &DeployArgs,
     app: Option<&App>,
     inputs: &mut Vec<PathBuf>,
-) -> anyhow::Result<Environment> {
-    let env = Environment::new();
-    let mut loader = Loader { app, inputs, env };
+) -> anyhow::Result<(Environment, Vec<String>)> {
+    let mut loader = Loader {
+        app,
+        inputs,
+        env: Environment::new(),
+        from_files: BTreeMap::new(),
+        warnings: Vec::new(),
+    };
     if let Some(project) = &args.project {
         let file = &project.file;
         let sources = (&file.env[..], &file.variables[..], &file.secrets[..]);
@@ -43,7 +52,7 @@ pub(super) fn load(
     }
     let sources = (&args.env[..], &args.variable[..], &args.secret[..]);
     loader.add(Path::new(""), &args.env_file, sources)?;
-    Ok(loader.env)
+    Ok((loader.env, loader.warnings))
 }
 
 impl Loader<'_> {
@@ -55,11 +64,7 @@ impl Loader<'_> {
         (env, variables, secrets): (&[(String, String)], &[Variable], &[SecretReference]),
     ) -> anyhow::Result<()> {
         for path in env_files {
-            let path = directory.join(path);
-            let entries = parse_dotenv(&self.read(&path)?);
-            for (name, value) in entries.with_context(|| path.display().to_string())? {
-                self.env.insert(name, Setting::Hidden(value));
-            }
+            self.add_env_file(&directory.join(path))?;
         }
         for (name, value) in env {
             self.env.insert(name.clone(), Setting::Plain(value.clone()));
@@ -89,6 +94,24 @@ impl Loader<'_> {
         Ok(())
     }
 
+    fn add_env_file(&mut self, path: &Path) -> anyhow::Result<()> {
+        let text = self.read(path)?;
+        let outside = Outside {
+            earlier_files: &self.from_files,
+            shell: &|name| std::env::var(name).ok(),
+        };
+        let file = EnvFile::parse(&text, outside).with_context(|| path.display().to_string())?;
+        let warnings = file.warnings.iter();
+        self.warnings
+            .extend(warnings.map(|warning| format!("{}: {warning}", path.display())));
+        for (name, value) in file.variables {
+            self.env
+                .insert(name.clone(), Setting::Hidden(value.clone()));
+            self.from_files.insert(name, value);
+        }
+        Ok(())
+    }
+
     fn read(&mut self, path: &Path) -> anyhow::Result<String> {
         self.inputs.push(path.to_owned());
         Ok(text_file::read(path)?)
@@ -104,24 +127,6 @@ impl Loader<'_> {
         self.env.insert(name, Setting::Plain(value));
         Ok(())
     }
-}
-
-/// An error does not quote the text, which may hold a credential.
-fn parse_dotenv(text: &str) -> anyhow::Result<Vec<(String, String)>> {
-    // dotenvy rejects trailing spaces in a last line without a line end.
-    let text = format!("{text}\n");
-    let mut entries: Vec<(String, String)> = Vec::new();
-    for entry in dotenvy::from_read_iter(text.as_bytes()) {
-        let Ok((name, value)) = entry else {
-            let place = match entries.last() {
-                Some((name, _)) => format!("the entry after {name}"),
-                None => "the first entry".to_owned(),
-            };
-            bail!("{place} is not NAME=VALUE; put a value with spaces or `\\` in single quotes");
-        };
-        entries.push(values::env(&name, &value).map_err(|why| anyhow!("{name}: {why}"))?);
-    }
-    Ok(entries)
 }
 
 fn parse_table(path: &Path, text: &str) -> anyhow::Result<BTreeMap<String, String>> {
@@ -141,9 +146,11 @@ pub(super) fn unused(app: &App, manifest: &Path, env: &Environment) -> Vec<Strin
         false => manifest.with_file_name(".env"),
     });
     let files = Vec::from_iter(files.into_iter().filter_map(|path| {
-        let text = text_file::read(&path).ok()? + "\n";
-        let entries = dotenvy::from_read_iter(text.as_bytes()).flatten();
-        Some((path, Vec::from_iter(entries.map(|(name, _)| name))))
+        let text = text_file::read(&path).ok()?;
+        Some((
+            path,
+            Vec::from_iter(env_file::names(&text).map(str::to_owned)),
+        ))
     }));
     let warning = |name: &String| {
         let key = variable_env_name(name);
@@ -169,30 +176,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn env_files_have_the_usual_quoting_and_errors_reveal_no_value() {
-        let text = "# note\nexport A=\"one two\"\nB = 2 # two\nC='$A'\nD=\"a\nb\"\nE=5 ";
-        let entries = parse_dotenv(text).unwrap();
-        let entries = entries
-            .iter()
-            .map(|(name, value)| format!("{name}={value}"));
-        assert_eq!(
-            Vec::from_iter(entries),
-            ["A=one two", "B=2", "C=$A", "D=a\nb", "E=5"]
-        );
-        let error = parse_dotenv("A=1\nB=top secret").unwrap_err().to_string();
-        assert!(
-            error.contains("after A") && !error.contains("secret"),
-            "{error}"
-        );
-    }
-
-    #[test]
     fn flags_override_the_project_and_values_override_files() {
         let temp = tempfile::tempdir().unwrap();
         let dir = temp.path();
         for (name, text) in [
             ("a.env", "A=file\nB=file\nC=file\nD=file"),
-            ("b.env", "\u{feff}C=flag-file\r\nD=flag-file\r\n"),
+            ("b.env", "\u{feff}C=flag-$C\r\nD=flag#file\r\n"),
             ("name.txt", "text\n"),
             ("more.json", r#"{"two": "json"}"#),
             ("more.toml", "three = 'toml'"),
@@ -210,7 +199,11 @@ mod tests {
             .map(|flag| flag.replace("DIR", dir.to_str().unwrap()));
         let args = DeployArgs::parse_flags(flags).unwrap();
         let mut inputs = Vec::new();
-        let env = load(&args.with_project().unwrap(), None, &mut inputs).unwrap();
+        let (env, warnings) = load(&args.with_project().unwrap(), None, &mut inputs).unwrap();
+        assert!(
+            matches!(&warnings[..], [one] if one.contains("b.env: line 2: `#`")),
+            "{warnings:?}"
+        );
         assert_eq!(
             Vec::from_iter(env.iter().map(|(name, value)| format!("{name} {value:?}"))),
             [

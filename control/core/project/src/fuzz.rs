@@ -2,11 +2,16 @@
 
 use fuzz_support::Target;
 
+use crate::env_file::{self, EnvFile, Outside};
 use crate::migrations::{Script, hazards, select};
 use crate::{Settings, SpinManifest};
 
 /// All targets of this crate.
-pub const TARGETS: &[Target] = &[("project_file", project_file), ("migration", migration)];
+pub const TARGETS: &[Target] = &[
+    ("project_file", project_file),
+    ("migration", migration),
+    ("env_file", env_file),
+];
 
 /// Parses the input as `euston.toml` and as `spin.toml`.
 ///
@@ -51,6 +56,28 @@ pub fn migration(data: &[u8]) {
     );
 }
 
+/// Parses the input as an environment file.
+///
+/// # Panics
+/// If a message names a line that does not exist, the result exceeds the limit, or the kind of line end changes it.
+pub fn env_file(data: &[u8]) {
+    let text = String::from_utf8_lossy(data).replace('\r', "\n");
+    let outside = Outside {
+        earlier_files: &Default::default(),
+        shell: &|name| (name == "A").then(|| "$A".to_owned()),
+    };
+    let parsed = EnvFile::parse(&text, outside);
+    assert_eq!(parsed, EnvFile::parse(&text.replace('\n', "\r\n"), outside));
+    let lines = 1..=text.split('\n').count();
+    match parsed {
+        Ok(file) => {
+            assert!(file.warnings.iter().all(|one| lines.contains(&one.line)));
+            assert!(file.variables.values().map(String::len).sum::<usize>() <= env_file::BYTES_MAX);
+        }
+        Err(error) => assert!(lines.contains(&error.line), "{error}"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::path::Path;
@@ -67,7 +94,12 @@ mod tests {
         let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
         let seeds = [example(), MANIFEST].map(|seed| ("project_file", seed.as_bytes().to_vec()));
         let sql = b"-- migrate:up\nBEGIN; DROP TABLE [a];--> statement-breakpoint\nCREATE TRIGGER t BEGIN ';'; END;\n1_a.down.sql";
-        let seeds = [&seeds[..], &[("migration", sql.to_vec())]].concat();
+        let env = b"export B=\"a\\t$A\n\" # c\nC: ${B:+${D-{$$}}} #\nD='it\\'s'\nE=${A:?}";
+        let seeds = [
+            &seeds[..],
+            &[("migration", sql.to_vec()), ("env_file", env.to_vec())],
+        ]
+        .concat();
         fuzz_support::replay(&corpus, TARGETS, &seeds);
     }
 
