@@ -1,6 +1,6 @@
 //! `euston kv`: reads and changes the key-value buckets of pods.
 
-use std::io::{Read, Write};
+use std::io::Read;
 
 use anyhow::{Context, bail};
 use euston_api::keyvalue;
@@ -114,8 +114,7 @@ pub(crate) async fn run(options: KvArgs, global: &Global) -> anyhow::Result<()> 
             let value = value.with_context(|| bucket.attempt("read", &key))?;
             match format {
                 Format::Json => output::json(&shown(&key, &value)),
-                // Unchanged, since the value may be binary and redirected to a file.
-                Format::Text => Ok(std::io::stdout().lock().write_all(&value)?),
+                Format::Text => output::bytes(&value),
             }
         }
         KvCommand::Put { key, value } => {
@@ -147,10 +146,7 @@ pub(crate) async fn run(options: KvArgs, global: &Global) -> anyhow::Result<()> 
                 after = page.keys.last().cloned().unwrap_or_default();
                 match format {
                     Format::Json => all.extend(page.keys),
-                    Format::Text => {
-                        let lines = page.keys.iter().map(|key| format!("{key}\n"));
-                        output::text(&lines.collect::<String>())?;
-                    }
+                    Format::Text => output::list(&page.keys)?,
                 }
                 if !page.more {
                     break;
@@ -189,10 +185,9 @@ pub(crate) async fn run(options: KvArgs, global: &Global) -> anyhow::Result<()> 
 fn said(format: Format, done: &str, keys: &[String]) -> anyhow::Result<()> {
     match format {
         Format::Json => output::json(&json!({ done: keys })),
-        Format::Text => {
-            let lines = keys.iter().map(|key| format!("{key} {done}\n"));
-            output::text(&lines.collect::<String>())
-        }
+        Format::Text => output::list(&Vec::from_iter(
+            keys.iter().map(|key| format!("{key} {done}")),
+        )),
     }
 }
 

@@ -5,6 +5,8 @@ use std::io::{BufRead, IsTerminal, Read, Write};
 pub(crate) use euston_machine::describe::{sentence, size};
 use serde::Serialize;
 
+use crate::terminal;
+
 /// A wider cell shifts the rest of its own row, instead of padding every other row.
 const COLUMN_WIDTH_MAX: usize = 256;
 const ANSWER_BYTES_MAX: u64 = 64;
@@ -36,19 +38,46 @@ pub(crate) enum Format {
 /// # Errors
 /// When stdout is closed.
 pub(crate) fn json(value: &impl Serialize) -> anyhow::Result<()> {
-    let mut out = std::io::stdout().lock();
-    serde_json::to_writer_pretty(&mut out, value)?;
-    writeln!(out)?;
-    Ok(())
+    text(&(serde_json::to_string_pretty(value)? + "\n"))
 }
 
-/// Prints lines to stdout.
+/// Prints lines to stdout. A terminal gets control characters escaped.
 ///
 /// # Errors
 /// When stdout is closed, as by `| head`.
 pub(crate) fn text(text: &str) -> anyhow::Result<()> {
+    write(terminal::for_stream(&std::io::stdout(), text).as_bytes())
+}
+
+/// As [`text`], for whole lines of a log, which keep their colours.
+pub(crate) fn log(lines: &str) -> anyhow::Result<()> {
+    match std::io::stdout().is_terminal() {
+        true => write(terminal::escape_log(lines).as_bytes()),
+        false => write(lines.as_bytes()),
+    }
+}
+
+/// As [`text`], for data that may be binary.
+pub(crate) fn bytes(bytes: &[u8]) -> anyhow::Result<()> {
+    match std::io::stdout().is_terminal() {
+        true => text(&String::from_utf8_lossy(bytes)),
+        false => write(bytes),
+    }
+}
+
+/// Prints one item per line. A terminal gets an item's line feeds escaped too.
+pub(crate) fn list(items: &[String]) -> anyhow::Result<()> {
+    let is_terminal = std::io::stdout().is_terminal();
+    let lines = items.iter().map(|item| match is_terminal {
+        true => printable(item) + "\n",
+        false => format!("{item}\n"),
+    });
+    write(String::from_iter(lines).as_bytes())
+}
+
+fn write(bytes: &[u8]) -> anyhow::Result<()> {
     let mut out = std::io::stdout().lock();
-    out.write_all(text.as_bytes())?;
+    out.write_all(bytes)?;
     out.flush()?;
     Ok(())
 }

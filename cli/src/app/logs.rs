@@ -114,7 +114,7 @@ pub(super) async fn run(session: &Session, args: &LogsArgs) -> anyhow::Result<()
                 }
                 let lines = logs.lines.iter();
                 let lines = lines.map(|line| render(line, app, args, session.format));
-                match output::text(&lines.collect::<anyhow::Result<String>>()?) {
+                match output::log(&lines.collect::<anyhow::Result<String>>()?) {
                     Err(error) if is_broken_pipe(&error) => return Ok(()),
                     written => written?,
                 }

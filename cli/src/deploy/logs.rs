@@ -98,7 +98,7 @@ async fn stream(
     {
         let text = format!("[{pod}] {}\n", String::from_utf8_lossy(&line).trim_end());
         match format {
-            Format::Text => output::text(&text)?,
+            Format::Text => output::log(&text)?,
             Format::Json => eprint!("{text}"),
         }
         params.since_time = Some(jiff::Timestamp::now());
