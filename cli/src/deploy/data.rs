@@ -8,9 +8,11 @@ use euston_data::names::{
     APPLICATION_ANNOTATION, BLOBSTORE_LABEL, Bindings, LOCAL_ANNOTATION, SHARED_ANNOTATION,
 };
 use euston_project::migrations::{Hazard, hazards};
+use euston_project::values::DEFAULT_LABEL;
 
 use super::args::DeployArgs;
 use crate::db::migrations::Folder;
+use crate::project::FILE;
 
 /// A SQLite database or the blob store of a guest.
 pub(super) struct Store {
@@ -90,7 +92,14 @@ impl Data {
         let check = |flag: &str, label: &str| {
             let Some(store) = stores.iter().find(|store| store.label == label) else {
                 let known = Vec::from_iter(stores.iter().map(|store| &store.label));
-                bail!("{flag}: the guest has no database with the label {label:?}, only {known:?}");
+                let others = match known.is_empty() {
+                    true => ": its code uses none".to_owned(),
+                    false => format!(", only {known:?}"),
+                };
+                let remedy = remedy(args, flag, label);
+                bail!(
+                    "{flag}: the guest has no database with the label {label:?}{others}. {remedy}"
+                );
             };
             ensure!(
                 !is_on_volume(store),
@@ -161,9 +170,28 @@ impl Data {
     }
 }
 
+/// How to remove the flag or key that names the database `label`.
+fn remedy(args: &DeployArgs, flag: &str, label: &str) -> String {
+    let Some(file) = args.project.as_ref().map(|project| &project.file) else {
+        return "Remove the flag".to_owned();
+    };
+    let line = match (flag, &file.migrations[..]) {
+        ("--sqlite", _) if !file.base.sqlite.is_empty() => "its scripts in `sqlite`".to_owned(),
+        ("--database", _) if file.base.databases.iter().any(|(own, _)| own == label) => {
+            format!("`{label}` in `databases`")
+        }
+        ("--sqlite" | "--database", _) => return "Remove the flag".to_owned(),
+        (_, [(_, directory)]) if label == DEFAULT_LABEL => {
+            format!("the line `migrations = {directory:?}`")
+        }
+        _ => format!("`{label}` in `migrations`"),
+    };
+    format!("Remove {line} under [stores] in {FILE}")
+}
+
 #[cfg(test)]
 mod tests {
-    use euston_project::values::{DEFAULT_LABEL, Sql};
+    use euston_project::values::Sql;
 
     use super::*;
 
@@ -229,6 +257,25 @@ mod tests {
             Vec::from_iter(found),
             ["audit.default: c.sql", "shop.default: b.sql VACUUM"]
         );
+    }
+
+    #[test]
+    fn a_guest_without_a_database_is_told_which_line_to_remove() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(
+            dir.path().join(FILE),
+            "source = 'a.wasm'\n[stores]\nmigrations = 'sql'",
+        )
+        .unwrap();
+        let args = DeployArgs::parse_flags([dir.path().to_str().unwrap()]).unwrap();
+        let script = Script {
+            label: DEFAULT_LABEL.to_owned(),
+            work: Work::Once(Folder::read(dir.path()).unwrap()),
+        };
+        let error =
+            Data::new(&args.with_project().unwrap(), "shop", &[], vec![script]).unwrap_err();
+        let expected = "its code uses none. Remove the line `migrations = \"sql\"` under [stores] in euston.toml";
+        assert!(error.to_string().ends_with(expected), "{error}");
     }
 
     #[test]
