@@ -19,6 +19,7 @@ use crate::image::ImageCommand;
 use crate::kubeconfig::KubeconfigArgs;
 use crate::kv::KvArgs;
 use crate::member::MemberCommand;
+use crate::init::InitArgs;
 use crate::new::NewArgs;
 use crate::reload::ReloadArgs;
 use crate::secret::SecretArgs;
@@ -51,6 +52,8 @@ pub(crate) enum Command {
     Dev(Box<DevArgs>),
     /// Create a project in Rust, TypeScript or Python
     New(NewArgs),
+    /// Write the euston.toml of an existing project, and list what it must change
+    Init(InitArgs),
     /// Push a .wasm file or a built Spin project, run it and print its URL
     Deploy(Box<DeployArgs>),
     /// List, inspect, scale, roll back and delete applications, and read their logs

@@ -1,0 +1,172 @@
+//! Decides what a project is, and writes its `euston.toml`.
+
+use anyhow::{Context, bail};
+use euston_project::SpinManifest;
+use euston_spin::MANIFEST_FILE;
+use serde_json::json;
+
+use super::handler::{Build, Handler};
+use super::site::{self, Site};
+use super::tree::{Tree, depth, extension};
+use super::{javascript, python, rust};
+use crate::adapter::Adapter;
+use crate::project::{FILE, workload_name};
+
+const GO: &str = "Go's net/http server cannot run, because a Go module has no sockets. Use Spin's Go SDK, with a spin.toml";
+
+const ROLLOUT_CHECK: &str =
+    "# Roll back a release that fails more requests than the previous one.\nrollout-check = true\n";
+const PROTECT_EVENT_PATHS: &str =
+    "# Refuse clients on the paths of subscriptions and schedules.\nprotect-event-paths = true\n";
+const SANDBOX: &str = "\n[sandbox]\n# A new sandbox for each request would be several times slower. Requests in the same sandbox share global variables.\nrequests = 1000\n";
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    /// What was recognised.
+    pub(super) kinds: Vec<&'static str>,
+    /// The content of `euston.toml`.
+    pub(super) text: String,
+    /// What will not work, and what to change.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Plan {
+    /// # Errors
+    /// If the project is of no known kind.
+    pub(super) fn new(tree: &Tree, directory_name: &str) -> anyhow::Result<Self> {
+        if tree.has(MANIFEST_FILE) {
+            return spin(tree, directory_name);
+        }
+        let found = [rust::find(tree), python::find(tree), javascript::find(tree)];
+        let mut handlers = Vec::from_iter(found.into_iter().flatten());
+        handlers.sort_by_key(|handler| depth(&handler.path));
+        let (handler, site) = (handlers.first(), site::find(tree, handlers.first()));
+        let go = tree
+            .named(|name| name == "go.mod")
+            .first()
+            .map(|(path, _)| format!("{path}: {GO}"));
+        if handler.is_none() && site.is_none() {
+            bail!(go.unwrap_or(format!(
+                "found no ASGI or WSGI application, no Hono, Express or `export default {{ fetch }}`, no axum, no index.html and no {MANIFEST_FILE}. \
+                 Write {FILE} by hand, or start with `euston new`"
+            )));
+        }
+        let mut plan = Self {
+            kinds: Vec::new(),
+            text: render(&name(directory_name), handler, site.as_ref()),
+            warnings: Vec::from_iter(go),
+        };
+        if let Some(handler) = handler {
+            plan.kinds.push(handler.kind);
+            plan.warnings.extend(handler.warnings.clone());
+            plan.warnings.extend(data_warnings(tree));
+        }
+        plan.warnings.extend(handlers.iter().skip(1).map(|Handler { kind, path, .. }| {
+            format!("{path}: a project has one handler, so this {kind} application is left out; run `euston init` in its directory")
+        }));
+        if let Some(site) = site {
+            plan.kinds.push(site.kind);
+            plan.warnings.extend(site.warnings);
+        }
+        Ok(plan)
+    }
+}
+
+fn name(original: &str) -> String {
+    let name = workload_name(original).or_else(|_| workload_name(&format!("app-{original:.40}")));
+    name.unwrap_or_else(|_| "app".to_owned())
+}
+
+/// The manifest has the build commands.
+fn spin(tree: &Tree, directory_name: &str) -> anyhow::Result<Plan> {
+    let manifest = SpinManifest::parse(tree.text(MANIFEST_FILE)).context(MANIFEST_FILE)?;
+    let name = json!(name(manifest.name.as_deref().unwrap_or(directory_name)));
+    // It may have been deployed without this file.
+    let stores = "[stores]\n# Key-value buckets of its own. Keys that it has stored stay in the shared ones.\n# bucket-scope = \"application\"\n";
+    Ok(Plan {
+        kinds: vec!["Spin"],
+        text: format!("name = {name}\n{ROLLOUT_CHECK}{PROTECT_EVENT_PATHS}\n{stores}"),
+        warnings: Vec::from_iter(env_file_warning(tree)),
+    })
+}
+
+fn env_file_warning(tree: &Tree) -> Option<String> {
+    let files = tree.named(|name| matches!(name, ".env" | ".env.production" | ".dev.vars"));
+    let (path, _) = files.first()?;
+    Some(format!(
+        "{path}: it is not deployed. If its values are meant for the cluster, add `env-files = [{}]` at the top of {FILE}",
+        json!(path)
+    ))
+}
+
+fn data_warnings(tree: &Tree) -> Vec<String> {
+    let databases = tree.named(|name| matches!(extension(name), "db" | "sqlite" | "sqlite3"));
+    let database = databases.first().map(|(path, _)| {
+        format!(
+            "{path}: it is not deployed. `euston db import` loads it into the replicated database"
+        )
+    });
+    let mut scripts = tree.0.keys().filter(|path| extension(path) == "sql");
+    let migrations = scripts.find_map(|path| {
+        let directory = ["migrations", "drizzle"].into_iter().find(|name| path.split('/').next() == Some(name))?;
+        Some(format!(
+            "{directory}: these migrations do not run. If they are for SQLite, add `migrations = \"{directory}\"` under [stores] in {FILE}"
+        ))
+    });
+    [env_file_warning(tree), database, migrations]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// JSON's strings are valid in TOML.
+fn render(name: &str, handler: Option<&Handler>, site: Option<&Site>) -> String {
+    let line = |key: &str, value: &str| format!("{key} = {}\n", json!(value));
+    let (mut text, mut build) = (line("name", name), String::new());
+    let mut commands = Vec::new();
+    match handler.map(|handler| &handler.build) {
+        Some(Build::Adapter {
+            adapter,
+            entry,
+            before,
+        }) => {
+            build = line("adapter", adapter.name()) + &line("entry", entry);
+            commands.extend(before.as_deref());
+        }
+        Some(Build::Command { command, source }) => {
+            text += &line("source", source);
+            commands.push(command.as_str());
+        }
+        None => {}
+    }
+    text += ROLLOUT_CHECK;
+    text += handler.map_or("", |_| PROTECT_EVENT_PATHS);
+    commands.extend(site.and_then(|site| site.command.as_deref()));
+    if !commands.is_empty() {
+        build += &line("command", &commands.join(" && "));
+    }
+    if !build.is_empty() {
+        text += &format!("\n[build]\n{build}");
+    }
+    if let Some(site) = site {
+        text += &format!("\n[static]\n{}", line("directory", &site.directory));
+        text += if site.is_single_page {
+            "fallback = \"index.html\"\n"
+        } else {
+            ""
+        };
+    }
+    if let Some(handler) = handler {
+        text += "\n[stores]\nbucket-scope = \"application\"\n";
+        if matches!(
+            handler.build,
+            Build::Adapter {
+                adapter: Adapter::Typescript,
+                ..
+            }
+        ) {
+            text += SANDBOX;
+        }
+    }
+    text
+}

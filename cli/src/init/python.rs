@@ -1,0 +1,291 @@
+//! Finds an ASGI or WSGI application, and what it uses that the Python adapter lacks.
+
+use toml::{Table, Value};
+
+use super::handler::{
+    Build, Handler, Limit, NO_THREADS, NO_WEBSOCKETS, code_warnings, package_warnings,
+};
+use super::tree::{Tree, depth, file_name, is_comment, is_within, parent};
+use crate::adapter::Adapter;
+
+const GENERIC: &str = "Python";
+
+/// The call that creates an application, and its framework.
+const CONSTRUCTORS: &[(&str, &str)] = &[
+    ("FastAPI", "FastAPI"),
+    ("Starlette", "Starlette"),
+    ("Flask", "Flask"),
+    ("Quart", "Quart"),
+    ("Litestar", "Litestar"),
+    ("Bottle", "Bottle"),
+    ("falcon.App", "Falcon"),
+    ("falcon.asgi.App", "Falcon"),
+    ("make_wsgi_app", "Pyramid"),
+    ("get_wsgi_application", "Django"),
+    ("get_asgi_application", "Django"),
+];
+const SERVERS: &[&str] = &[
+    "uvicorn",
+    "gunicorn",
+    "hypercorn",
+    "daphne",
+    "granian",
+    "waitress",
+];
+/// Usual names of the entry, best first. Django's ORM is synchronous, so its `wsgi.py` precedes its `asgi.py`.
+const ENTRIES: &[&str] = &["wsgi.py", "main.py", "app.py", "asgi.py", "server.py"];
+
+const PACKAGES: &[Limit] = &[
+    (
+        &[
+            "numpy",
+            "pandas",
+            "polars",
+            "scipy",
+            "scikit-learn",
+            "torch",
+            "tensorflow",
+            "matplotlib",
+            "pillow",
+            "opencv-python",
+            "lxml",
+            "grpcio",
+            "psutil",
+        ],
+        "native code that has no build for WASI; remove it, or call a service that has it",
+    ),
+    (
+        &["cryptography", "bcrypt", "argon2-cffi", "pynacl", "cffi"],
+        "native code that has no build for WASI; use a pure Python alternative",
+    ),
+    (
+        &["orjson", "ujson", "msgspec"],
+        "native code that has no build for WASI; use the module json",
+    ),
+    (
+        &[
+            "psycopg",
+            "psycopg2",
+            "psycopg2-binary",
+            "psycopg-binary",
+            "asyncpg",
+            "mysqlclient",
+            "pymongo",
+            "motor",
+            "aiosqlite",
+        ],
+        "this driver needs native code or threads; use the replicated SQLite database, and end the requirement with `; sys_platform != \"wasi\"`",
+    ),
+    (&["aiohttp"], "it needs asyncio's sockets; use httpx"),
+    (&["celery", "rq", "dramatiq", "apscheduler"], NO_THREADS),
+    (
+        &[
+            "channels",
+            "flask-socketio",
+            "flask-sock",
+            "python-socketio",
+        ],
+        NO_WEBSOCKETS,
+    ),
+];
+const CODE: &[Limit] = &[
+    (&[".websocket(", "WebSocketRoute("], NO_WEBSOCKETS),
+    (
+        &[
+            "Thread(",
+            "ProcessPoolExecutor(",
+            "multiprocessing.",
+            "subprocess.",
+        ],
+        NO_THREADS,
+    ),
+    (
+        &[
+            "sqlite3.connect(",
+            "sqlite:///",
+            "django.db.backends.sqlite3",
+        ],
+        "a SQLite file is separate in each pod, and the next deployment erases it; use the replicated database: `euston.db.connect()`, SQLAlchemy's URL `sqlite+euston://` or Django's ENGINE `euston.django`",
+    ),
+    (
+        &[
+            "django.contrib.auth.password_validation",
+            "generate_password_hash(",
+        ],
+        "hashing a password takes seconds, because PBKDF2 runs in Python",
+    ),
+];
+
+/// How certain it is that a line defines the application, most certain first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Evidence {
+    /// A command or script passes it to a server.
+    Served,
+    Defined,
+    Factory,
+}
+
+pub(super) fn find(tree: &Tree) -> Option<Handler> {
+    let mut sources = tree.sources(&["py"]);
+    let mut candidates = served(tree, &sources);
+    for (path, text) in &sources {
+        // Of equal candidates the first wins, and a file's last application usually mounts the others.
+        let found = text.lines().rev().filter_map(definition);
+        candidates.extend(found.map(|(evidence, attribute)| (evidence, *path, attribute)));
+    }
+    let (_, path, attribute) =
+        candidates
+            .into_iter()
+            .min_by_key(|(evidence, path, attribute)| {
+                let usual = ENTRIES.iter().position(|name| *name == file_name(path));
+                (
+                    *evidence,
+                    depth(path),
+                    usual.unwrap_or(ENTRIES.len()),
+                    attribute != "app",
+                )
+            })?;
+    let mut lists = tree.named(|name| matches!(name, "requirements.txt" | "pyproject.toml"));
+    lists.retain(|(list, _)| is_within(path, parent(list)));
+    let mut warnings = package_warnings(PACKAGES, &packages(&lists));
+    sources.sort_by_key(|(own, _)| *own != path);
+    warnings.extend(code_warnings(CODE, &sources));
+    let kind = sources
+        .iter()
+        .find_map(|(_, text)| text.lines().find_map(framework));
+    // The adapter reads the list at the top.
+    match (lists.last().map(|(list, _)| *list), kind) {
+        (None, Some(kind)) => warnings.push(format!(
+            "{path}: list {kind} and the other packages in requirements.txt"
+        )),
+        (Some(list), _) if depth(list) > 0 => {
+            let line = match file_name(list) {
+                "pyproject.toml" => format!("./{}", parent(list)),
+                _ => format!("-r {list}"),
+            };
+            warnings.push(format!("{list}: the build does not read it; write `{line}` in a requirements.txt beside euston.toml"));
+        }
+        _ => {}
+    }
+    Some(Handler {
+        kind: kind.unwrap_or(GENERIC),
+        path: path.to_owned(),
+        build: Build::Adapter {
+            adapter: Adapter::Python,
+            before: None,
+            entry: format!("{path}:{attribute}"),
+        },
+        warnings,
+    })
+}
+
+/// The framework whose constructor a line calls.
+fn framework(line: &str) -> Option<&'static str> {
+    let calls = |name: &str| {
+        let before = line
+            .split_once(&format!("{name}("))
+            .map(|(before, _)| before);
+        before.is_some_and(|before| before.ends_with([' ', '.', '=', '(']))
+    };
+    let may_call = line.contains('(') && !is_comment(line);
+    let found = CONSTRUCTORS
+        .iter()
+        .find(|(name, _)| may_call && calls(name));
+    found.map(|(_, kind)| *kind)
+}
+
+fn is_identifier(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || c == '_')
+}
+
+/// The attribute of its module that a top-level line makes an application.
+fn definition(line: &str) -> Option<(Evidence, String)> {
+    let is_usual = |name| matches!(name, "app" | "application");
+    if let Some(function) = line.trim_start_matches("async ").strip_prefix("def ") {
+        let (name, parameters) = function.split_once('(')?;
+        if is_usual(name)
+            && ["environ", "env,", "scope"]
+                .iter()
+                .any(|first| parameters.starts_with(first))
+        {
+            return Some((Evidence::Defined, name.to_owned()));
+        }
+        return is_factory(name).then(|| (Evidence::Factory, format!("{name}()")));
+    }
+    let (target, value) = line.split_once('=')?;
+    let name = target.split(':').next()?.trim_end();
+    let called = value.split_once('(')?.0.trim().rsplit('.').next()?;
+    let is_application =
+        is_identifier(name) && (is_usual(name) && is_factory(called) || framework(line).is_some());
+    is_application.then(|| (Evidence::Defined, name.to_owned()))
+}
+
+fn is_factory(name: &str) -> bool {
+    matches!(
+        name.split_once('_'),
+        Some(("create" | "make" | "build" | "get", "app" | "application"))
+    )
+}
+
+/// The `MODULE:ATTRIBUTE` that a Procfile, a Dockerfile or a call such as `uvicorn.run` names.
+fn served<'a>(tree: &Tree, sources: &[(&'a str, &str)]) -> Vec<(Evidence, &'a str, String)> {
+    let files =
+        tree.named(|name| matches!(name, "Procfile" | "Dockerfile") || name.ends_with(".py"));
+    let lines = files.iter().flat_map(|(_, text)| text.lines());
+    let lines = lines
+        .filter(|line| !is_comment(line) && SERVERS.iter().any(|server| line.contains(server)));
+    let resolve = |word: &str| {
+        let (module, attribute) = word.split_once(':')?;
+        let module = module.replace('.', "/");
+        let names = [format!("{module}.py"), format!("{module}/__init__.py")];
+        let (path, _) = sources.iter().find(|(path, _)| {
+            names
+                .iter()
+                .any(|name| std::path::Path::new(path).ends_with(name))
+        })?;
+        let name = attribute.trim_end_matches("()");
+        let call = if is_factory(name) || name != attribute {
+            "()"
+        } else {
+            ""
+        };
+        is_identifier(name).then(|| (Evidence::Served, *path, format!("{name}{call}")))
+    };
+    lines
+        .flat_map(|line| line.split([' ', '"', '\'']))
+        .filter_map(resolve)
+        .collect()
+}
+
+/// The normalized names of the packages that `files` list, and of their extras.
+fn packages(files: &[(&str, &str)]) -> Vec<String> {
+    let lines = files.iter().flat_map(|(path, text)| match file_name(path) {
+        "pyproject.toml" => dependencies(text).unwrap_or_default(),
+        _ => text.lines().map(str::to_owned).collect(),
+    });
+    let lines = lines.filter(|line| !line.contains("wasi"));
+    let names = lines.flat_map(|line| {
+        let end = line.find(|c: char| !c.is_ascii_alphanumeric() && !"-_.[,".contains(c));
+        let names = line[..end.unwrap_or(line.len())]
+            .to_lowercase()
+            .replace(['_', '.'], "-");
+        Vec::from_iter(names.split(['[', ',']).map(str::to_owned))
+    });
+    names.collect()
+}
+
+/// As PEP 621 or Poetry lists them.
+fn dependencies(pyproject: &str) -> Option<Vec<String>> {
+    let root = pyproject.parse::<Table>().ok()?;
+    let table = root
+        .get("project")
+        .or_else(|| root.get("tool")?.get("poetry"))?;
+    Some(match table.get("dependencies")? {
+        Value::Table(packages) => packages.keys().cloned().collect(),
+        list => list
+            .as_array()?
+            .iter()
+            .filter_map(|one| Some(one.as_str()?.to_owned()))
+            .collect(),
+    })
+}

@@ -1,0 +1,167 @@
+//! Finds the static files of a project: the output of a front end's build, or a directory with an `index.html`.
+
+use super::handler::Handler;
+use super::javascript::Package;
+use super::tree::{self, Tree, is_within, join, setting};
+
+#[derive(Debug)]
+pub(super) struct Site {
+    pub(super) kind: &'static str,
+    pub(super) directory: String,
+    pub(super) command: Option<String>,
+    pub(super) is_single_page: bool,
+    pub(super) warnings: Vec<String>,
+}
+
+enum Output {
+    SinglePage,
+    Pages,
+    /// It builds a server of its own, unless it has this setting.
+    Server(&'static str),
+}
+
+/// The package, name and default output directory of each build tool. Those that use Vite precede it.
+const TOOLS: &[(&str, &str, &str, Output)] = &[
+    (
+        "next",
+        "Next.js",
+        "out",
+        Output::Server("`output: \"export\"`"),
+    ),
+    (
+        "nuxt",
+        "Nuxt",
+        ".output/public",
+        Output::Server("`nuxt generate` as the build script"),
+    ),
+    (
+        "@sveltejs/kit",
+        "SvelteKit",
+        "build",
+        Output::Server("@sveltejs/adapter-static"),
+    ),
+    (
+        "@react-router/dev",
+        "React Router",
+        "build/client",
+        Output::Server("`ssr: false`"),
+    ),
+    ("astro", "Astro", "dist", Output::Pages),
+    ("@11ty/eleventy", "Eleventy", "_site", Output::Pages),
+    ("@docusaurus/core", "Docusaurus", "build", Output::Pages),
+    (
+        "react-scripts",
+        "Create React App",
+        "build",
+        Output::SinglePage,
+    ),
+    ("@vue/cli-service", "Vue CLI", "dist", Output::SinglePage),
+    ("parcel", "Parcel", "dist", Output::SinglePage),
+    ("vite", "Vite", "dist", Output::SinglePage),
+];
+
+/// Directories that are served beside a handler. The project's own directory would publish its code.
+const BESIDE_HANDLER: &[&str] = &["public", "frontend", "client", "web", "www"];
+const SERVES_FILES: &[&str] = &[
+    "express.static(",
+    "serveStatic(",
+    ".sendFile(",
+    "StaticFiles(",
+    "FileResponse(",
+    "send_from_directory(",
+    "static_folder",
+    "template_folder",
+    "Jinja2Templates(",
+];
+const ALONE: &[&str] = &[
+    ".", "public", "dist", "build", "_site", "site", "www", "web", "frontend", "static", "docs",
+    "src",
+];
+
+pub(super) fn find(tree: &Tree, handler: Option<&Handler>) -> Option<Site> {
+    let packages = Package::all(tree);
+    // A documentation site is not the application's front end.
+    let mut packages = packages
+        .iter()
+        .filter(|package| handler.is_none() || !is_within(package.directory, "docs"));
+    packages
+        .find_map(|package| front_end(tree, package))
+        .or_else(|| plain(tree, handler))
+}
+
+fn front_end(tree: &Tree, package: &Package<'_>) -> Option<Site> {
+    package.json["scripts"].get("build")?;
+    let (tool, kind, default, output) = TOOLS.iter().find(|(tool, ..)| package.has(tool))?;
+    let directory = match *tool {
+        "vite" => vite_output(tree, package)?,
+        _ => join(package.directory, default),
+    };
+    let warning = match output {
+        Output::Server(setting) => Some(format!(
+            "{tool}: its server does not run; only a static build is served, which needs {setting}"
+        )),
+        _ => None,
+    };
+    Some(Site {
+        kind,
+        directory,
+        command: Some(package.command(tree, Some("build"))),
+        is_single_page: matches!(output, Output::SinglePage),
+        warnings: Vec::from_iter(warning),
+    })
+}
+
+/// `None` if Vite builds no page, as for a library or a server.
+fn vite_output(tree: &Tree, package: &Package<'_>) -> Option<String> {
+    let path = |end| join(package.directory, &format!("vite.config.{end}"));
+    let config = ["ts", "js", "mts", "mjs"]
+        .map(|end| tree.text(&path(end)))
+        .concat();
+    let root = join(
+        package.directory,
+        setting(&config, "root").unwrap_or_default(),
+    );
+    let default = if package.has("@cloudflare/vite-plugin") {
+        "dist/client"
+    } else {
+        "dist"
+    };
+    let output = join(&root, setting(&config, "outDir").unwrap_or(default));
+    tree.has(&join(&root, "index.html")).then_some(output)
+}
+
+fn plain(tree: &Tree, handler: Option<&Handler>) -> Option<Site> {
+    // Such a handler may protect the files, or use them as templates.
+    if handler.is_some()
+        && tree::find(
+            &tree.sources(&["py", "js", "mjs", "cjs", "ts"]),
+            SERVES_FILES,
+        )
+        .is_some()
+    {
+        return None;
+    }
+    let is_site = |directory: &&&str| {
+        tree.has(&join(directory, "index.html"))
+            && handler.is_none_or(|handler| !is_within(&handler.path, directory))
+    };
+    let directory = handler
+        .map_or(ALONE, |_| BESIDE_HANDLER)
+        .iter()
+        .find(is_site)?;
+    let code = tree.named(|name| {
+        matches!(tree::extension(name), "py" | "php" | "rb" | "go" | "rs") || name == "package.json"
+    });
+    let code = code
+        .into_iter()
+        .find(|(path, _)| is_within(path, &join(directory, "")));
+    Some(Site {
+        kind: "a static site",
+        directory: (*directory).to_owned(),
+        command: None,
+        is_single_page: false,
+        warnings: Vec::from_iter(code.map(|(path, _)| {
+            format!("{path}: it is published as a file, and does not run; move the site's files to a directory of their own, and name that under [static]")
+        })),
+    })
+}

@@ -1,0 +1,313 @@
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::*;
+
+type Files<'a> = &'a [(&'a str, &'a str)];
+
+const FASTAPI: &str = "from fastapi import FastAPI\napp = FastAPI()\n";
+const HONO: &str = "const app = new Hono()\nexport default app\n";
+const VITE: &str = r#"{"scripts": {"build": "vite build"}, "devDependencies": {"vite": "7"}}"#;
+const AXUM: &str = "[package]\nname = 'my-api'\n[dependencies]\naxum = '0.8'\nsqlx = '0.9'\ntokio = { version = '1', features = ['full'] }";
+
+fn plan(files: Files<'_>) -> anyhow::Result<Plan> {
+    let files = files
+        .iter()
+        .map(|(path, text)| ((*path).to_owned(), (*text).to_owned()));
+    let plan = Plan::new(&Tree(files.collect()), "My Shop")?;
+    assert_eq!(File::parse(&plan.text).err(), None, "{}", plan.text);
+    Ok(plan)
+}
+
+/// `lines` are lines of the file, separated by `;`.
+#[track_caller]
+fn check(files: Files<'_>, kinds: &str, lines: &str) {
+    let plan = plan(files).unwrap();
+    assert_eq!(plan.kinds.join(", "), kinds);
+    for line in lines.split("; ") {
+        assert!(
+            plan.text.lines().any(|own| own == line),
+            "{line} in\n{}",
+            plan.text
+        );
+    }
+}
+
+#[track_caller]
+fn check_entry(files: Files<'_>, kind: &str, entry: &str) {
+    check(files, kind, &format!("entry = \"{entry}\""));
+}
+
+#[track_caller]
+fn check_warnings(files: Files<'_>, starts: &[&str]) {
+    let warnings = plan(files).unwrap().warnings;
+    let all_match = warnings
+        .iter()
+        .zip(starts)
+        .all(|(one, start)| one.starts_with(start));
+    assert!(all_match && warnings.len() == starts.len(), "{warnings:#?}");
+}
+
+#[test]
+fn the_entry_of_a_python_project_is_found() {
+    let factory = (
+        "shop/__init__.py",
+        "def create_app(config=None):\n    app = Flask(__name__)",
+    );
+    let django = [
+        ("s/asgi.py", "application = get_asgi_application()"),
+        ("s/wsgi.py", "application = get_wsgi_application()"),
+    ];
+    check(
+        &[("app/main.py", FASTAPI), ("test_a.py", FASTAPI)],
+        "FastAPI",
+        r#"name = "my-shop"; adapter = "python"; entry = "app/main.py:app"; rollout-check = true; bucket-scope = "application""#,
+    );
+    check_entry(
+        &[("a.py", "api: Starlette = starlette.Starlette(")],
+        "Starlette",
+        "a.py:api",
+    );
+    check_entry(&[factory], "Flask", "shop/__init__.py:create_app()");
+    check_entry(
+        &[factory, ("run.py", "app = create_app()")],
+        "Flask",
+        "run.py:app",
+    );
+    check_entry(&django, "Django", "s/wsgi.py:application");
+    check_entry(
+        &[("a.py", "async def app(scope, receive, send):")],
+        "Python",
+        "a.py:app",
+    );
+    check_entry(
+        &[
+            ("main.py", FASTAPI),
+            ("b/c.py", "d = wrap()"),
+            ("Procfile", "web: uvicorn b.c:d --host 0.0.0.0:80"),
+        ],
+        "FastAPI",
+        "b/c.py:d",
+    );
+}
+
+#[test]
+fn the_entry_of_a_javascript_project_is_found() {
+    check(
+        &[
+            ("src/index.ts", HONO),
+            ("src/books.ts", HONO),
+            ("src/routes/app.ts", HONO),
+        ],
+        "Hono",
+        r#"adapter = "typescript"; entry = "src/index.ts""#,
+    );
+    check_entry(&[("app.js", "var app = express();")], "Express", "app.js");
+    check_entry(
+        &[("a.mjs", "export default { fetch }")],
+        "a fetch handler",
+        "a.mjs",
+    );
+    check_entry(
+        &[("a.ts", "export default {\n  async fetch(request) {")],
+        "a fetch handler",
+        "a.ts",
+    );
+    check_entry(
+        &[
+            ("a.ts", HONO),
+            ("b/c.ts", ""),
+            ("wrangler.toml", "main = './b/c.ts'"),
+        ],
+        "a fetch handler",
+        "b/c.ts",
+    );
+}
+
+#[test]
+fn static_files_are_served_alone_or_beside_a_handler() {
+    check(&[("index.html", "")], "a static site", r#"directory = ".""#);
+    check(
+        &[("package.json", VITE), ("index.html", "")],
+        "Vite",
+        r#"command = "(test -d node_modules || npm install) && npm run build"; directory = "dist"; fallback = "index.html""#,
+    );
+    check(
+        &[
+            ("main.py", FASTAPI),
+            ("my ui/package.json", VITE),
+            ("my ui/index.html", ""),
+            ("my ui/yarn.lock", ""),
+            ("my ui/vite.config.js", "build: { outDir: '../site' }"),
+        ],
+        "FastAPI, Vite",
+        r#"command = "(cd './my ui' && (test -d node_modules || yarn install) && yarn run build)"; directory = "site""#,
+    );
+    check(
+        &[("app.js", HONO), ("public/index.html", "")],
+        "Hono, a static site",
+        r#"directory = "public""#,
+    );
+    check(
+        &[
+            ("app.js", "express().use(login, express.static('public'))"),
+            ("public/index.html", ""),
+        ],
+        "Express",
+        "[build]",
+    );
+    // These would publish the handler's code.
+    check(
+        &[("main.py", FASTAPI), ("index.html", "")],
+        "FastAPI",
+        "[build]",
+    );
+    check(
+        &[("web/main.py", FASTAPI), ("web/index.html", "")],
+        "FastAPI",
+        "[build]",
+    );
+}
+
+#[test]
+fn rust_and_spin_projects_keep_their_builds() {
+    check(
+        &[("Cargo.toml", AXUM)],
+        "axum",
+        r#"source = "target/wasm32-wasip2/release/my-api.wasm""#,
+    );
+    let library = format!("{AXUM}\n[lib]\ncrate-type = ['cdylib']");
+    check(
+        &[("Cargo.toml", &library)],
+        "axum",
+        r#"source = "target/wasm32-wasip2/release/my_api.wasm""#,
+    );
+    check(
+        &[
+            ("spin.toml", "[application]\nname = 'Tea_Shop'"),
+            ("Cargo.toml", AXUM),
+        ],
+        "Spin",
+        r#"name = "tea-shop""#,
+    );
+}
+
+#[test]
+fn what_cannot_work_is_named_with_its_place() {
+    check_warnings(
+        &[
+            ("main.py", FASTAPI),
+            ("requirements.txt", "fastapi\n# numpy"),
+        ],
+        &[],
+    );
+    let code =
+        format!("{FASTAPI}# sqlite3.connect(a)\nsqlite3.connect('a.db')\n@app.websocket('/')");
+    check_warnings(
+        &[
+            ("main.py", &code),
+            (
+                "pyproject.toml",
+                "[project]\ndependencies = ['NumPy>=2', 'passlib[bcrypt]']",
+            ),
+            (".env", ""),
+            ("a.db", ""),
+        ],
+        &[
+            "numpy: native",
+            "bcrypt: native",
+            "main.py:5: applications cannot accept WebSocket",
+            "main.py:4: a SQLite file",
+            ".env: it is not",
+            "a.db: it is not",
+        ],
+    );
+    check_warnings(
+        &[
+            ("Cargo.toml", AXUM),
+            ("src/main.rs", "\naxum::serve(listener, app)"),
+        ],
+        &[
+            "src/main.rs:2: tokio's server",
+            "Cargo.toml: axum's default features",
+            "Cargo.toml: remove tokio",
+            "sqlx: ",
+        ],
+    );
+    check_warnings(
+        &[
+            ("app.js", HONO),
+            ("package.json", r#"{"dependencies": {"pg": "8"}}"#),
+            ("b/main.py", FASTAPI),
+        ],
+        &["pg: it needs TCP", "b/main.py: a project has one handler"],
+    );
+    check_warnings(
+        &[("index.html", ""), ("a.php", "")],
+        &["a.php: it is published"],
+    );
+}
+
+#[test]
+fn a_project_of_another_kind_is_an_error() {
+    for (file, expected) in [
+        (("go.mod", ""), "Spin's Go SDK"),
+        (("cli.py", "app = typer.Typer()"), "found no"),
+        (
+            ("a.js", "export default {\n  load() {\n    fetch('/a')"),
+            "found no",
+        ),
+        (("spin.toml", "["), "spin.toml"),
+    ] {
+        let error = plan(&[file]).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_second_run_only_installs_the_adapter() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
+    for (path, text) in [
+        ("src/api/main.py", FASTAPI),
+        ("env/pyvenv.cfg", ""),
+        ("env/app.py", FASTAPI),
+    ] {
+        fs::create_dir_all(dir.join(path).parent().unwrap()).unwrap();
+        fs::write(dir.join(path), text).unwrap();
+    }
+    let init = || {
+        run(
+            &InitArgs {
+                directory: dir.to_owned(),
+            },
+            Format::Text,
+        )
+        .unwrap()
+    };
+    init();
+    let file = dir.join(project::FILE);
+    let edited = fs::read_to_string(&file).unwrap() + "# mine";
+    assert!(edited.contains("src/api/main.py:app"), "{edited}");
+    fs::write(&file, &edited).unwrap();
+    fs::remove_dir_all(dir.join(".euston")).unwrap();
+    init();
+    assert_eq!(fs::read_to_string(&file).unwrap(), edited);
+    assert!(dir.join(".euston/python/build.py").is_file());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn any_directory_name_gives_a_valid_file(name in r#"[a1é '"\\$-]{1,8}"#, text in r#"(app|=|\(|:|é|def |fetch|\n|export default \{){0,8}"#) {
+        let path = |file| format!("{name}/{file}");
+        let files = [(path("a.py"), FASTAPI), (path("b.py"), &text), (path("b.js"), &text), (path("package.json"), VITE), (path("index.html"), "")];
+        let tree = Tree(files.map(|(path, text)| (path, text.to_owned())).into());
+        prop_assert_eq!(File::parse(&Plan::new(&tree, &name).unwrap().text).err(), None);
+    }
+}
