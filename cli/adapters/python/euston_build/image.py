@@ -24,7 +24,7 @@ from .component import componentize, copy_library
 from .project import Entry, Listing, list_files
 from .requirements import Package, read_toml, resolve
 from .system import ADAPTER, cache, link_tree, publish, remove, say, temporary_directory, warn
-from .toolchain import SPIN_SDK, Toolchain
+from .toolchain import COMPONENTIZE_PY, SPIN_SDK, Toolchain
 
 BUILD = Path(".euston", "build")
 STATE = Path(".euston", "python-state")
@@ -41,7 +41,7 @@ def build(toolchain: Toolchain, entry: Entry) -> None:
     library, entries, has_sdk = fetch(toolchain)
     variables = sorted(filter(None, os.environ.get("EUSTON_VARIABLES", "").split(",")))
     task = {"entry": asdict(entry), "variables": variables, "added_files": sorted(added), "spin_sdk": has_sdk}
-    base = fingerprint([task, library, entries], [ADAPTER / "world.wit", *sorted(ADAPTER.glob("euston*/**/*.py"))])
+    base = fingerprint([toolchain.id, task, entries], [ADAPTER / "world.wit", *sorted(ADAPTER.glob("euston*/**/*.py"))])
     digest = fingerprint([base, listing.directories], listing.files)
     stamp = STATE / "build.json"
     previous = json.loads(stamp.read_text()) if stamp.is_file() else {}
@@ -83,8 +83,8 @@ def prepare(toolchain: Toolchain, wanted: list[Package]) -> tuple[Path, list[Pat
 
     They include bytecode, since each sandbox would otherwise compile what it imports late.
     """
-    library = cache() / f"library-{toolchain.id}"
-    entries = [packages.cache_entry(toolchain, package, STATE) for package in wanted]
+    library = cache() / f"library-{COMPONENTIZE_PY}"
+    entries = [packages.cache_entry(package, STATE) for package in wanted]
     missing = [(package, entry) for package, entry in zip(wanted, entries) if not entry.is_dir()]
     if missing or not library.is_dir():
         with temporary_directory() as name:

@@ -11,7 +11,7 @@ from pathlib import Path
 from . import pydantic_core
 from .requirements import Package
 from .system import BuildError, cache, failure, remove
-from .toolchain import PYTHON, Toolchain
+from .toolchain import COMPONENTIZE_PY, PYTHON, Toolchain
 
 # Packages that fall back to Python code when their extension is missing.
 OPTIONAL_EXTENSIONS = set(
@@ -28,9 +28,9 @@ WHEEL_VERSIONS = [PYTHON, "3.12", "3.10", "3.8"]
 DOWNLOADS_AT_ONCE = 4
 
 
-def cache_entry(toolchain: Toolchain, package: Package, state: Path) -> Path:
+def cache_entry(package: Package, state: Path) -> Path:
     """Where the package is kept with its bytecode. The name changes with its content."""
-    source = json.dumps([toolchain.id, package.entry.get("sdist"), wheel_hashes(package)], default=str)
+    source = json.dumps([COMPONENTIZE_PY, package.entry.get("sdist"), wheel_hashes(package)], default=str)
     source += json.dumps([package.entry.get("vcs"), package.entry.get("archive")], default=str)
     if directory := local_directory(package, state):
         files = sorted(path for path in directory.rglob("*") if path.is_file() and not is_generated(path, directory))

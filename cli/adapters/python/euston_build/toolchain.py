@@ -16,7 +16,7 @@ COMPONENTIZE_PY = "0.25.1"
 SPIN_SDK = "5.0.0"
 # The version of CPython inside componentize-py.
 PYTHON = "3.14"
-TOOLS = [f"componentize-py=={COMPONENTIZE_PY}", "uv==0.13.15", "packaging==26.4", "tomli==2.5.0", "certifi"]
+TOOLS = [f"componentize-py=={COMPONENTIZE_PY}", "uv==0.13.15", "packaging==25.0", "tomli==2.5.0", "certifi"]
 
 # uv reads none of pip's settings, which many machines have for a mirror.
 PIP_SETTINGS = {
