@@ -1,7 +1,4 @@
-// Corrects what the pinned version of ComponentizeJS generates, and removes work from each call to the host.
-
-const RANDOM_GET = "\x16wasi_snapshot_preview1\x0arandom_get";
-const HIDDEN = "\x16wasi_snapshot_preview1\x0arandom_GET";
+// Corrects the bindings that the pinned version of ComponentizeJS generates, and removes work from each call to the host.
 
 /** Later function declarations replace the generated ones. */
 const OVERRIDES = `
@@ -47,22 +44,4 @@ export function editBindings(source) {
     source = source.replace(pattern, replacement);
   }
   return source + OVERRIDES;
-}
-
-/** @param {Uint8Array} module @param {string} from @param {string} to */
-function renameImport(module, from, to) {
-  const bytes = Buffer.from(module.buffer, module.byteOffset, module.length);
-  const offset = bytes.indexOf(from, 0, "latin1");
-  if (offset < 0) throw new Error("the JavaScript engine does not import random_get");
-  bytes.write(to, offset, "latin1");
-  return module;
-}
-
-/**
- * ComponentizeJS replaces the import `random_get` with a trap (https://github.com/bytecodealliance/ComponentizeJS/issues/334),
- * but OpenSSL needs it for RSA and ECDSA. It has another name during that step.
- * @param {Uint8Array} module @param {(module: Uint8Array) => Uint8Array} stubImports
- */
-export function keepingRandomGet(module, stubImports) {
-  return renameImport(stubImports(renameImport(module, RANDOM_GET, HIDDEN)), HIDDEN, RANDOM_GET);
 }

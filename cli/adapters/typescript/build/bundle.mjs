@@ -5,10 +5,10 @@ import { extname, join, relative, resolve } from "node:path";
 import { ADAPTER, readManifest } from "./install.mjs";
 import { builtinSource, packageName, VIEW_ENGINES, whyUnsupported } from "./modules.mjs";
 import { BuildError, warn } from "./report.mjs";
-import { rewrite } from "./rewrite.mjs";
+import { OWN_LOCATION, rewrite } from "./rewrite.mjs";
 
 /** @typedef {import("esbuild").Metafile["inputs"]} Inputs */
-/** @typedef {{ code: string, sources: string[], lines: string, inputs: Inputs, interfaces: string[] }} Bundle */
+/** @typedef {{ code: string, sources: string[], lines: string, inputs: Inputs, interfaces: string[], readers: Set<string> }} Bundle `readers` are the directories of packages that may read their own files. */
 
 /** A WIT interface, such as `wasi:cli/environment@0.2.12`. */
 const INTERFACE = /^[a-z][\w-]*:[\w-]+\/[\w-]+@\d/;
@@ -20,8 +20,8 @@ export function isOwn(path) {
   return !/(^|\/)node_modules\/|^[\w-]+:|^</.test(path) && !resolve(path).startsWith(ADAPTER);
 }
 
-/** @param {string} entry @param {string} toolchain @param {import("./rewrite.mjs").Tools} tools @returns {import("esbuild").Plugin} */
-function plugin(entry, toolchain, tools) {
+/** @param {string} entry @param {string} toolchain @param {import("./rewrite.mjs").Tools} tools @param {Set<string>} readers @returns {import("esbuild").Plugin} */
+function plugin(entry, toolchain, tools, readers) {
   return {
     name: "euston",
     setup(build) {
@@ -59,7 +59,10 @@ function plugin(entry, toolchain, tools) {
         const loader = LOADERS[extname(path)];
         if (!loader || path.startsWith(ADAPTER)) return undefined;
         const file = { path: relative(".", path), isOwn: isOwn(path), isEntry: path === entry };
-        return { contents: rewrite(readFileSync(path, "utf8"), file, tools), loader };
+        const text = readFileSync(path, "utf8");
+        const root = /^(.*\/)?node_modules\/(@[^/]+\/)?[^/]+/.exec(file.path)?.[0];
+        if (root && !path.startsWith(toolchain) && OWN_LOCATION.test(text)) readers.add(root);
+        return { contents: rewrite(text, file, tools), loader };
       });
     },
   };
@@ -86,17 +89,19 @@ export async function bundle(entry, toolchain, load) {
     import { prepare } from ${JSON.stringify(join(ADAPTER, "runtime/main.ts"))};
     export { incomingHandler } from ${JSON.stringify(join(ADAPTER, "runtime/main.ts"))};
     await prepare(() => import(${JSON.stringify(entry)}), { ${engines.map((name) => `${name}: () => require("${name}")`).join(", ")} });`;
+  /** @type {Set<string>} */
+  const readers = new Set();
   const result = await esbuild
     .build({
       stdin: { contents, resolveDir: process.cwd() },
-      plugins: [plugin(entry, toolchain, { parse: oxc.parseSync, rewritePattern: regexpu.default })],
+      plugins: [plugin(entry, toolchain, { parse: oxc.parseSync, rewritePattern: regexpu.default }, readers)],
       bundle: true,
       format: "esm",
       target: "es2023",
       platform: "neutral",
-      conditions: ["euston", "worker", "browser"],
+      // Builds for browsers leave out files and other parts of Node.js that the adapter has.
+      conditions: ["euston", "worker", "node"],
       mainFields: ["main", "module"],
-      define: { __dirname: '"/app/node_modules/package"', __filename: '"/app/node_modules/package/index.js"', "import.meta.url": '"file:///app/node_modules/package/index.js"' },
       loader: { ".html": "text", ".txt": "text", ".sql": "text" },
       outfile: "app.js",
       sourcemap: "external",
@@ -121,6 +126,7 @@ export async function bundle(entry, toolchain, load) {
     sources: sources.map(decodeURI).map((path) => (isAdapter(path) ? "euston:" : path)),
     lines: lineTable(codec.decode(mappings)),
     inputs: result.metafile.inputs,
+    readers,
     interfaces: [...new Set(imports.filter((path) => INTERFACE.test(path)))],
   };
 }

@@ -6,7 +6,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFile
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { deserialize, serialize } from "node:v8";
-import { editBindings, keepingRandomGet } from "./bindings.mjs";
+import { editBindings } from "./bindings.mjs";
+import { editEngine } from "./engine.mjs";
 import { digest } from "./install.mjs";
 
 const [toolchain, directory] = [process.argv[2], process.cwd()];
@@ -36,7 +37,7 @@ splicer.spliceBindings = (/** @type {unknown[]} */ ...args) => {
   const result = cached(() => spliceBindings(...args));
   return { ...result, jsBindings: editBindings(result.jsBindings) };
 };
-splicer.stubWasi = (/** @type {Uint8Array} */ module, /** @type {unknown[]} */ ...args) => keepingRandomGet(module, (renamed) => stubWasi(renamed, ...args));
+splicer.stubWasi = (/** @type {Uint8Array} */ module, /** @type {unknown[]} */ ...args) => editEngine(module, (renamed) => stubWasi(renamed, ...args));
 
 try {
   // The snapshot tool keeps the compiled engine in this cache. The portable baseline interpreter is faster than the default one.

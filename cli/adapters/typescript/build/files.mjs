@@ -1,19 +1,20 @@
-// Copies the project's files into the image, for applications that read views or assets.
+// Copies files of the project and its packages into the image, for applications that read views or assets.
 
 import { closeSync, copyFileSync, existsSync, mkdirSync, openSync, readdirSync, readSync, statSync, utimesSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { warn } from "./report.mjs";
+import { imagePath } from "./rewrite.mjs";
 
 const LEFT_OUT = /^(\..*|node_modules|euston\.toml|.*\.(env|log)|env\..*|.*[.-]lock(b|\.json|\.yaml)?|.*-(wal|shm|journal))$/;
 /** Each container gets a copy. */
 const BYTES_ADVISED = 50 << 20;
 
-/** Whether the file begins as a SQLite database or a private key does. @param {string} path */
+/** Whether the file is a SQLite database, or has a private key near its start, as a service account's JSON does. @param {string} path */
 function isPrivate(path) {
-  const [file, start] = [openSync(path, "r"), Buffer.alloc(64)];
+  const [file, start] = [openSync(path, "r"), Buffer.alloc(4096)];
   readSync(file, start);
   closeSync(file);
-  return /^(SQLite format 3|-----BEGIN [A-Z ]*PRIVATE KEY)/.test(start.toString("latin1"));
+  return /^SQLite format 3|-----BEGIN [A-Z ]*PRIVATE KEY/.test(start.toString("latin1"));
 }
 
 /** The files that the image gets, without links. @param {string} directory @returns {string[]} */
@@ -26,16 +27,21 @@ export function projectFiles(directory = ".") {
   });
 }
 
-/** @param {string} root The image's `/`. */
-export function copyFiles(root) {
-  for (const name of ["tmp", "app"]) mkdirSync(join(root, name), { recursive: true });
-  let bytes = 0;
-  for (const path of projectFiles()) {
-    const [target, { size, mtime }] = [join(root, "app", path), statSync(path)];
-    mkdirSync(dirname(target), { recursive: true });
-    copyFileSync(path, target);
-    utimesSync(target, mtime, mtime);
-    bytes += size;
-  }
+/** Returns the file's size. @param {string} path @param {string} target */
+function copy(path, target) {
+  const { size, mtime } = statSync(path);
+  mkdirSync(dirname(target), { recursive: true });
+  copyFileSync(path, target);
+  utimesSync(target, mtime, mtime);
+  return size;
+}
+
+/** @param {string} output The build's directory. @param {Iterable<string>} packages The directories of those whose files the image needs. */
+export function copyFiles(output, packages) {
+  for (const name of ["tmp", "app"]) mkdirSync(join(output, "files", name), { recursive: true });
+  const bytes = projectFiles().reduce((sum, path) => sum + copy(path, join(output, "files", imagePath(path, true))), 0);
   if (bytes > BYTES_ADVISED) warn(`the project's files have ${bytes >> 20} MiB, which each container copies; move those that it does not read out of the project`);
+  for (const path of [...packages].flatMap((directory) => projectFiles(directory))) {
+    if (!/\.(map|md|ts)$|\/tests?\//.test(path)) copy(path, join(output, "shared", imagePath(path, false)));
+  }
 }

@@ -8,6 +8,14 @@ import { posix } from "node:path";
 // Express 4 discards the promise of an asynchronous handler.
 const EXPRESS_LAYER = /(^|\/)express[^/]*\/lib\/router\/layer\.js$/;
 
+/** Matches a source file that may read files beside itself. */
+export const OWN_LOCATION = /\b(__dirname|__filename|import\.meta)\b/;
+
+/** Where a file of the project or of a package is in the image. @param {string} path @param {boolean} isOwn */
+export function imagePath(path, isOwn) {
+  return isOwn ? posix.join("/app", path) : posix.join("/packages", path.replace(/^.*?node_modules\//, "").replaceAll("node_modules/", ""));
+}
+
 /** @param {any} node @param {(node: any) => void} visit */
 function walk(node, visit) {
   if (typeof node?.type === "string") visit(node);
@@ -17,15 +25,15 @@ function walk(node, visit) {
 /** @param {string} text @param {File} file @param {Tools} tools @returns {string} */
 export function rewrite(text, { path, isOwn, isEntry }, { parse, rewritePattern }) {
   const logsRejections = isOwn || EXPRESS_LAYER.test(path);
-  if (!logsRejections && !/\\p\{/i.test(text)) return text;
+  if (!logsRejections && !/\\p\{/i.test(text) && !OWN_LOCATION.test(text)) return text;
   // The bundler follows `require` only if no declaration hides it.
-  if (isOwn) text = text.replace(/\b(const|let|var) require(?=\s*=\s*(\w+\.)?createRequire\()/, "$1 _require");
+  text = text.replace(/\b(const|let|var) require(?=\s*=\s*(\w+\.)?createRequire\()/, "$1 _require");
   if (isEntry) text = text.replace(/\brequire\.main ===? module\b|\bmodule ===? require\.main\b|!module\.parent\b/g, "true");
   const { program, errors, module } = parse(/\.[cm]?tsx?$/.test(path) ? path : `${path}.jsx`, text);
   // The bundler reports them.
   if (errors.length > 0) return text;
 
-  const filename = posix.join("/app", path);
+  const filename = imagePath(path, isOwn);
   const meta = JSON.stringify({ url: `file://${encodeURI(filename)}`, filename, dirname: posix.dirname(filename), main: isEntry });
   /** @type {[start: number, end: number, replacement: string][]} */
   const edits = [];
@@ -40,7 +48,7 @@ export function rewrite(text, { path, isOwn, isEntry }, { parse, rewritePattern 
       const call = node.expression.operator === "void" ? node.expression.argument : node.expression;
       const isCall = call.type === "CallExpression" && call.callee.type !== "Super" && call.callee.name !== "require";
       if (isCall) edits.push([call.start, call.start, " eustonDiscard("], [call.end, call.end, ")"]);
-    } else if (node.type === "MetaProperty" && node.meta.name === "import" && isOwn) {
+    } else if (node.type === "MetaProperty" && node.meta.name === "import") {
       edits.push([node.start, node.end, `Object({ ...${meta}, env: process.env })`]);
     } else if (node.type === "VariableDeclarator") {
       walk(node.id, ({ name }) => declared.add(name));
@@ -52,7 +60,7 @@ export function rewrite(text, { path, isOwn, isEntry }, { parse, rewritePattern 
   });
 
   let prelude = "";
-  for (const [name, value] of isOwn ? [["__filename", filename], ["__dirname", posix.dirname(filename)]] : []) {
+  for (const [name, value] of [["__filename", filename], ["__dirname", posix.dirname(filename)]]) {
     if (text.includes(name) && !declared.has(name)) prelude += `var ${name} = ${JSON.stringify(value)};`;
   }
   // The bundle is strict, but CommonJS may create a global variable by assigning it.
