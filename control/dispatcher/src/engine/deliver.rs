@@ -263,6 +263,7 @@ impl<W> Engine<W> {
                 status: 0,
                 detail: Bytes::from_static(b"it was not delivered within the retention time"),
             });
+            backlog.pace.cancel(start);
             return self.keep_dead_letter(id, offset, event, &failure);
         }
         let Some((url, link)) = url

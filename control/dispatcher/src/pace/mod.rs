@@ -15,7 +15,7 @@ use self::window::Window;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Start {
     pub(crate) at: u64,
-    /// Including this one.
+    /// Including this one; 0 if it is [`Start::unpaced`].
     in_flight: usize,
     /// It replaced a completed delivery, ahead of the throttle's rate.
     is_refill: bool,
@@ -93,7 +93,9 @@ impl Pace {
 
     /// A delivery that no handler has seen does not count towards the rate limit.
     pub(crate) fn cancel(&mut self, start: Start) {
-        self.spacing.cancel(start.at);
+        if start.in_flight > 0 {
+            self.spacing.cancel(start.at);
+        }
     }
 
     pub(crate) fn on_shed(&mut self, start: Start, now: u64, in_flight: usize) {
