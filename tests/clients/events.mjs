@@ -37,8 +37,9 @@ if (command === 'send') {
         const event = HTTP.toEvent({ headers, body: isBinary ? bytes : bytes.toString() });
         assert.ok(event.validate());
         const { id, source, type, priority } = event;
+        const data = event.datacontenttype === DATA.bytes[0] ? [...event.data] : event.data;
         // This SDK leaves header values percent-encoded.
-        const subject = decodeURIComponent(event.subject);
-        console.log(JSON.stringify({ id, source, type, subject, priority, data: isBinary ? [...event.data] : event.data }));
+        const subject = 'ce-subject' in headers ? decodeURIComponent(event.subject) : event.subject;
+        console.log(JSON.stringify({ id, source, type, subject, priority, data }));
     }
 }

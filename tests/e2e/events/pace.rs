@@ -56,6 +56,11 @@ async fn waiting_for_a_pod_a_slot_or_retry_after_uses_no_timeout_and_no_retry() 
         event_command(&config, &format!("send --type job --id {id}"), true, "Sent");
     }
     until_backlog(&client, &jobs, 8).await;
+    let warnings = "/api/v1/namespaces/default/events?fieldSelector=reason=DeliveryFailed";
+    until_object(&client, warnings, |list| {
+        list["items"][0]["involvedObject"]["name"] == "jobs"
+    })
+    .await;
 
     apply(&client, worker).await;
     sink.wait_for(9).await;

@@ -120,3 +120,51 @@ async fn subscriptions_return_with_their_release_and_take_only_deliveries() {
         ""
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_events_of_a_rolled_back_type_wait_for_its_next_release() {
+    let cluster = Cluster::start(&[]);
+    let (client, kubeconfig) = (cluster.client().await, cluster.kubeconfig());
+    let sink = Sink::start(&client, "default", "sink").await;
+    let project = tempfile::tempdir().unwrap();
+    let run = |line: &str| {
+        let (succeeded, text) = euston(&kubeconfig, &Vec::from_iter(line.split(' ')));
+        assert!(succeeded, "{text}");
+        text
+    };
+    let deploy = |type_: &str| {
+        let file = format!(
+            "name = 'shop'\nsource = {}\nenv.TARGET = 'http://sink'\n\
+             [[events.subscriptions]]\nname = 'orders'\ntype = '{type_}'\npath = '/{type_}'",
+            json!(guest("relay.wasm"))
+        );
+        fs::write(project.path().join("euston.toml"), file).unwrap();
+        run(&format!("deploy {}", project.path().display()));
+    };
+    let trigger = "/apis/eventing.knative.dev/v1/namespaces/default/triggers/shop-orders";
+    let queue_has = async |field: &str, value: Value| {
+        until_object(&client, trigger, |one| {
+            one["status"]["queue"][field] == value
+        })
+        .await;
+    };
+    deploy("old");
+    deploy("new");
+    run("event pause shop-orders");
+    queue_has("state", json!("Paused")).await;
+    run("event send --type new --id kept");
+    let text = run("app rollback shop");
+    assert!(
+        text.contains(r#"former filters [{"type":"new"}]"#),
+        "{text}"
+    );
+    run("event send --type old --id other");
+    run("event resume shop-orders");
+    assert_eq!(sink.wait_for_id("other").await.path, "/old");
+    queue_has("delayed", json!(1)).await;
+    assert_eq!(sink.ids(), ["other"]);
+
+    deploy("new");
+    assert_eq!(sink.wait_for_id("kept").await.path, "/new");
+    queue_has("backlog", json!(0)).await;
+}

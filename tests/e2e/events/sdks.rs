@@ -37,6 +37,10 @@ async fn each_sdk_sends_in_both_modes_and_decodes_what_both_have_sent() {
     let sink = Sink::start(&client, "default", "sink").await;
     apply_ready(&client, broker("default", "default")).await;
     apply_ready(&client, trigger("default", "all", "sink")).await;
+    let structured = Sink::start(&client, "default", "structured").await;
+    let mut as_json = trigger("default", "json", "structured");
+    as_json["spec"]["delivery"] = json!({"format": "json", "retry": 5});
+    apply_ready(&client, as_json).await;
     let producer = Producer::start(&client, "default", "127.0.0.1").await;
     let url = format!(
         "{}/send?to={}",
@@ -60,9 +64,13 @@ async fn each_sdk_sends_in_both_modes_and_decodes_what_both_have_sent() {
             }
         }
     }
-    let mut requests = Vec::new();
+    let (mut received, mut requests) = (Vec::new(), Vec::new());
     for id in expected.keys() {
-        let request = sink.wait_for_id(id).await;
+        received.push(sink.wait_for_id(id).await);
+    }
+    let mut bodies = structured.wait_for(expected.len()).await;
+    bodies.sort_by_key(|one| serde_json::from_slice::<Value>(&one.body).unwrap()["id"].to_string());
+    for request in received.into_iter().chain(bodies) {
         let names = request.headers.keys().map(|name| name.as_str());
         let headers = BTreeMap::from_iter(names.map(|name| (name, request.header(name))));
         let body = String::from_iter(request.body.iter().map(|byte| format!("{byte:02x}")));
@@ -75,7 +83,7 @@ async fn each_sdk_sends_in_both_modes_and_decodes_what_both_have_sent() {
         let decoded = lines.map(|line| serde_json::from_str::<Value>(line).unwrap());
         assert_eq!(
             Vec::from_iter(decoded),
-            Vec::from_iter(expected.values().cloned())
+            Vec::from_iter(expected.values().chain(expected.values()).cloned())
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Events through a planned and an unplanned change of the leader, the loss of a node, and a restore.
+//! Events through a planned and an unplanned change of the leader, the loss of a node, a restore, and a rollout.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,7 +14,8 @@ use super::failure::signal;
 use super::{Site, leader};
 use crate::cluster::guest;
 use crate::harness::events::{
-    Producer, Sink, apply, apply_ready, broker, broker_url, event, path, trigger, until_object,
+    Producer, Sink, apply, apply_ready, broker, broker_url, euston, event, path, trigger,
+    until_object,
 };
 
 /// Publishes numbered events, and remembers the accepted ones.
@@ -136,4 +137,53 @@ async fn no_accepted_event_is_lost_and_a_backup_has_the_backlog() {
     all_arrive(&backed_up, &late).await;
     let ids = late.ids();
     assert_eq!(ids.len(), BTreeSet::from_iter(&ids).len(), "{ids:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_renamed_subscription_loses_no_event_if_the_leader_is_lost_during_the_rollout() {
+    let site = Site::new();
+    let start = |number: u8| site.server(number, (number > 1).then_some(1), &["--no-agent"]);
+    let mut servers = [1, 2, 3].map(start);
+    let leading = usize::from(leader(&site.voters("s1", 3).await).as_bytes()[1] - b'1');
+    let (_agent, other) = (site.agent(1), (leading + 1) % 3);
+    let (client, kubeconfig) = (
+        servers[other].client().await,
+        site.kubeconfig(&format!("s{}", other + 1)),
+    );
+    site.ask("s1", &["image", "push", &guest("relay.wasm"), "relay:v1"]);
+    let sink = Sink::start(&client, "default", "sink").await;
+    let project = tempfile::tempdir().unwrap();
+    let deploy = |name: &str| {
+        let file = format!(
+            "name = 'shop'\nsource = {:?}\nenv.TARGET = 'http://sink'\n\
+             [[events.subscriptions]]\nname = '{name}'\npath = '/{name}'\nconcurrency = 4",
+            guest("relay.wasm")
+        );
+        fs::write(project.path().join("euston.toml"), file).unwrap();
+        let (kubeconfig, path) = (kubeconfig.clone(), project.path().display().to_string());
+        tokio::task::spawn_blocking(move || euston(&kubeconfig, &["deploy", &path]))
+    };
+    let (succeeded, text) = deploy("old").await.unwrap();
+    assert!(succeeded, "{text}");
+    let producer = Arc::new(Producer::start(&client, "default", &site.address(101)).await);
+    let (load, mut tasks) = (Arc::new(Load::default()), JoinSet::new());
+    tasks.spawn(load.clone().run(producer));
+    load.progress("events are accepted", &sink).await;
+
+    let deployment = deploy("new");
+    let triggers = "/apis/eventing.knative.dev/v1/namespaces/default/triggers";
+    until_object(&client, &format!("{triggers}/shop-new"), |_| true).await;
+    servers[leading].kill();
+    // The command may lose a request with the leader. The rollout does not depend on it.
+    deployment.await.unwrap();
+    until_object(&client, triggers, |list| {
+        let [only] = &list["items"].as_array().unwrap()[..] else {
+            return false;
+        };
+        only["metadata"]["name"] == "shop-new" && only["status"]["queue"]["state"] == "Active"
+    })
+    .await;
+    load.progress("events are accepted after the switch", &sink)
+        .await;
+    assert_eq!(sink.received().pop().unwrap().path, "/new");
 }

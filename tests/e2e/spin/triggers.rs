@@ -1,4 +1,4 @@
-//! The command, cron and MQTT triggers, and HTTP middleware.
+//! The command, cron, MQTT and Redis triggers, and HTTP middleware.
 
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -183,4 +183,29 @@ async fn an_mqtt_trigger_reads_ahead_and_reports_its_connection() {
             .ok_or(text)
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_release_with_a_wrong_redis_password_fails_and_keeps_the_old_pod() {
+    let Some(redis) = Server::redis() else { return };
+    let cluster = Cluster::start(&[]);
+    let client = cluster.client().await;
+    expose(&client, "cache", 6379, &redis).await;
+    let release = |address: &str| {
+        let rest = format!(
+            "application.trigger.redis.address = '{address}'
+            trigger.redis = [{{ component = 'job', channel = 'orders' }}]
+            component.job.source = PROBE"
+        );
+        let args = ["deploy", &manifest(&cluster, "packer", &rest)];
+        crate::harness::events::euston(&cluster.kubeconfig(), &args)
+    };
+    let (succeeded, text) = release(&redis.url("cache", 6379));
+    assert!(succeeded, "{text}");
+    let (succeeded, text) = release("redis://:hunter2@cache");
+    assert!(
+        !succeeded && text.contains("WRONGPASS") && !text.contains("hunter2"),
+        "{text}"
+    );
+    logged(&client, "subscribed to the Redis channels", 1).await;
 }
