@@ -19,7 +19,6 @@ use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
 
-use crate::output::printable;
 use crate::streaming;
 
 /// For the response to begin, and for each further chunk.
@@ -63,9 +62,7 @@ pub(crate) async fn execute(
     let path = format!("{DATABASES}/{name}/execute?create={create}");
     let result = change(client, (Method::POST, &path), body).await;
     result.map_err(|error| {
-        // SQLite's message may quote stored text.
-        let message = with_origin(&printable(&error.to_string()), &origins);
-        message.map_or(error, anyhow::Error::msg)
+        with_origin(&error.to_string(), &origins).map_or(error, anyhow::Error::msg)
     })
 }
 

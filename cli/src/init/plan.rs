@@ -81,11 +81,14 @@ fn name(original: &str) -> String {
 fn spin(tree: &Tree, directory_name: &str) -> anyhow::Result<Plan> {
     let manifest = SpinManifest::parse(tree.text(MANIFEST_FILE)).context(MANIFEST_FILE)?;
     let name = json!(name(manifest.name.as_deref().unwrap_or(directory_name)));
+    // A command handles no requests to check.
+    let is_command = tree.text(MANIFEST_FILE).contains("trigger.command");
+    let check = if is_command { "" } else { ROLLOUT_CHECK };
     // It may have been deployed without this file.
     let stores = "[stores]\n# Key-value buckets of its own. Keys that it has stored stay in the shared ones.\n# bucket-scope = \"application\"\n";
     Ok(Plan {
         kinds: vec!["Spin"],
-        text: format!("name = {name}\n{ROLLOUT_CHECK}{PROTECT_EVENT_PATHS}\n{stores}"),
+        text: format!("name = {name}\n{check}{PROTECT_EVENT_PATHS}\n{stores}"),
         warnings: Vec::from_iter(env_file_warning(tree)),
     })
 }

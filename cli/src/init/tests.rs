@@ -193,6 +193,23 @@ fn rust_and_spin_projects_keep_their_builds() {
 }
 
 #[test]
+fn a_spin_command_gets_no_rollout_check() {
+    for (trigger, expected) in [("http", true), ("command", false)] {
+        let plan = plan(&[("spin.toml", &format!("[[trigger.{trigger}]]"))]).unwrap();
+        assert_eq!(File::parse(&plan.text).unwrap().rollout_check, expected);
+    }
+}
+
+#[test]
+fn a_list_of_packages_that_the_build_does_not_read_is_named() {
+    let list = ("api/requirements.txt", "lxml; sys_platform != 'wasi'");
+    check_warnings(
+        &[("api/main.py", FASTAPI), list],
+        &["api/requirements.txt: the build does not read"],
+    );
+}
+
+#[test]
 fn what_cannot_work_is_named_with_its_place() {
     check_warnings(
         &[
