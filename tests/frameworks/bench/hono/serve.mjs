@@ -1,0 +1,5 @@
+// Serves the application under Node.js, on the port in the first argument.
+import { serve } from "@hono/node-server";
+import app from "./app.mjs";
+
+serve({ fetch: app.fetch, hostname: "127.0.0.1", port: Number(process.argv[2]) });
