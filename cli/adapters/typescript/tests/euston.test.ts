@@ -18,9 +18,9 @@ test("a parameter without a SQL type is refused", () => {
 
 test("a transaction commits unless its work fails", async () => {
   assert.equal(db.transaction(() => add("sync")).changes, 1);
-  await db.transaction(async () => (await 0, add("async")));
+  await db.transaction(async () => (await Promise.resolve(), add("async")));
   assert.throws(() => db.transaction(() => (add("thrown"), add("sync"))), /UNIQUE/);
-  await assert.rejects(db.transaction(async () => (add("rejected"), await 0, add("sync"))), /UNIQUE/);
+  await assert.rejects(db.transaction(async () => (add("rejected"), await Promise.resolve(), add("sync"))), /UNIQUE/);
   assert.throws(() => db.transaction(() => (add("nested"), db.transaction(() => {}))), /within a transaction/);
   assert.deepEqual(["sync", "async", "thrown", "rejected", "nested"].map(has), [true, true, false, false, false]);
 });
