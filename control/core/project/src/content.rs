@@ -95,7 +95,7 @@ mod tests {
             ("files = {'/a' = 'b', '/a/' = 'c'}", "/a is named twice"),
             ("[static]", "requires `directory`"),
             ("static.fallback = 'a'", "requires `directory`"),
-            ("static.dir = 'a'", "did you mean `directory`?"),
+            ("static.directry = 'a'", "did you mean `directory`?"),
             ("static = {directory = 'a', fallback = '../b'}", "a file of"),
             ("build.adapter = 'go'", "python or typescript"),
             ("build.adapter = 'python'", "requires `entry`"),
