@@ -10,6 +10,7 @@ mod cloud;
 mod dashboard;
 mod docs;
 mod events;
+mod frameworks;
 mod guests;
 #[path = "../harness/mod.rs"]
 mod harness;
@@ -31,6 +32,7 @@ mod spin;
 mod standby;
 mod telemetry;
 mod templates;
+mod terminal;
 mod wire;
 
 use harness::{cluster, web};
