@@ -6,7 +6,8 @@ use serde_json::Value;
 
 /// Annotation on a draining object: the name of the one that has taken over its events.
 pub(super) const SUCCESSOR: &str = "euston.dev/successor";
-/// If true, the object stores its events but delivers none, because another one of the same subscription goes first.
+/// If true, the object stores its events but delivers none, because another one of the same subscription goes first, or
+/// because its filter is being rolled back.
 pub(crate) const WAITING: &str = "euston.dev/waiting";
 /// Of the Trigger that collects for a changed filter. No name in `euston.toml` has a dot.
 pub(super) const NEXT_SUFFIX: &str = ".next";

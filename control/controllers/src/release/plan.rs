@@ -253,7 +253,13 @@ impl<'a> Planner<'a> {
             }
         }
         for (index, (kind, object)) in all.iter().enumerate() {
-            let must_wait = order::must_wait(*kind, object, &all);
+            // The restored pods know its name, and would take the events of the filter that is being undone.
+            let is_undone = self.rollout.is_rollback
+                && *kind == Kind::Trigger
+                && order::has(object, OUTGOING)
+                && (self.wanted.iter())
+                    .any(|it| it.kind == *kind && it.name == order::name(object));
+            let must_wait = is_undone || order::must_wait(*kind, object, &all);
             if index < written || must_wait != order::has(object, WAITING) {
                 let mut object = object.clone();
                 annotate(&mut object, WAITING, must_wait.then_some("true"));

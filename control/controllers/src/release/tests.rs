@@ -331,6 +331,12 @@ fn a_trigger_withholds_the_types_of_undone_releases_until_they_return() {
         is_complete: true,
         is_rollback: true,
     };
+    let begun = Rollout {
+        is_complete: false,
+        ..rollback
+    };
+    let during = world.run("a:x:/", begun, &[]);
+    assert_eq!(during, "a:y:/+outgoing+waiting a.next:x:/+held");
     let after = world.run("a:x:/", rollback, &[]);
     assert_eq!(after, "a:x:/ a.next:x:/+draining");
     assert_eq!(withheld(&world), ["y", "y"]);
