@@ -29,7 +29,7 @@ const SOCKETS = "needs TCP sockets, which JavaScript in a sandbox lacks; use a c
 /** Completes a sentence about the package. @type {[RegExp, string][]} */
 const UNSUPPORTED = [
   [/^(better-sqlite3|sqlite3|node:sqlite|bun:sqlite)$/, `is native code; ${DATABASE}`],
-  [/^(bcrypt|argon2)$/, "is native code; bcryptjs works without it"],
+  [/^(bcrypt|argon2)$/, "is native code; bcryptjs works without it, but slowly"],
   [/^@prisma\/client$/, `needs a native or WebAssembly engine; ${DATABASE}`],
   [/^(pg|postgres|mysql2?|mariadb|mssql|mongodb|mongoose|redis|ioredis|amqplib|kafkajs)$/, `${SOCKETS}, or ${DATABASE}`],
   [/^(ws|socket\.io|@hono\/node-ws)$/, "needs WebSockets, which a sandbox cannot accept; use server-sent events"],

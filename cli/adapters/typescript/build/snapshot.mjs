@@ -9,7 +9,7 @@ import { BuildError, say } from "./report.mjs";
 
 /** @typedef {{ uses: { what: string, where: string, module?: string }[], output: string[], failure?: string }} Report */
 
-const RUN_MILLISECONDS = 10 * 60_000;
+const RUN_MILLISECONDS = 30 * 60_000;
 /** Every component imports these, so that all projects share one compiled engine in the cache. */
 const INTERFACES = [
   ...["cli/environment", "filesystem/preopens", "filesystem/types", "http/outgoing-handler"].map((name) => `wasi:${name}@0.2.12`),
