@@ -51,7 +51,7 @@ class ClientRequest extends OutgoingMessage {
     send(this.method, this.#url, new Headers(this._headerList()), body, this.#abort.signal).then(
       ({ status, headers, body: chunks }) => {
         clearTimeout(this.#timer);
-        const response = Object.assign(new IncomingMessage(this.socket, headers, chunks), { statusCode: status, statusMessage: upstream.STATUS_CODES[status] });
+        const response = Object.assign(new IncomingMessage(this.socket, headers, chunks), { req: this, statusCode: status, statusMessage: upstream.STATUS_CODES[status] });
         response.once("close", () => this.destroy());
         guarded(() => this.emit("response", response) || response.resume());
       },
