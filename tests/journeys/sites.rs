@@ -89,6 +89,36 @@ async fn a_folder_is_served_updated_rolled_back_and_woken() {
     assert_fails(&euston(&cluster, &deploy), "run `euston init`");
 }
 
+#[test]
+fn an_environment_file_stays_out_of_an_adapters_output() {
+    let cluster = Cluster::start(&[]);
+    let settings = "build = {adapter = 'python', entry = 'app.py'}";
+    write(
+        &cluster,
+        &[
+            ("shop/euston.toml", settings),
+            ("shop/production", "KEY=secret"),
+        ],
+    );
+    let digest = |copies: &[(&str, &str)]| {
+        write(&cluster, copies);
+        let wasm = cluster.dir.join("shop/.euston/build/app.wasm");
+        fs::copy(guest("hello.wasm"), wasm).unwrap();
+        let manifests = stdout(
+            &cluster,
+            "deploy shop --no-build --dry-run --env-file shop/production",
+        );
+        let image = manifests.lines().find(|line| line.contains("shop@sha256:"));
+        image.unwrap().to_owned()
+    };
+    let first = digest(&[("shop/.euston/build/files/0/app.py", "")]);
+    assert_eq!(
+        digest(&[("shop/.euston/build/files/0/production", "KEY=secret")]),
+        first
+    );
+    assert_ne!(digest(&[("shop/.euston/build/files/0/other", "")]), first);
+}
+
 #[tokio::test]
 async fn a_project_has_files_and_a_site_beside_its_handler() {
     let cluster = Cluster::start(&[]);

@@ -13,7 +13,8 @@ use crate::project::{FILE, INDEX_PAGE, Project};
 /// Where the files are.
 #[derive(Default)]
 pub(super) struct Files {
-    built: Option<adapter::Output>,
+    /// The directory of a project that an adapter builds.
+    built: Option<PathBuf>,
     /// Absolute paths in the image, and their files or directories.
     named: Vec<(String, PathBuf)>,
     /// A directory and its fallback.
@@ -40,7 +41,7 @@ impl Files {
         let migrations = file.migrations.iter().map(|(_, folder)| folder);
         let named = file.files.iter();
         Self {
-            built: file.adapter.map(|_| adapter::Output::of(&dir)),
+            built: file.adapter.map(|_| dir.clone()),
             named: Vec::from_iter(named.map(|(path, from)| (path.clone(), inside(from)))),
             site: (file.site.as_ref()).map(|site| (inside(&site.directory), site.fallback.clone())),
             private: (settings.chain(migrations).chain([&FILE.into()]).map(inside)).collect(),
@@ -88,14 +89,14 @@ impl Files {
             "[files] requires a guest that reads them; a site's files belong in its directory"
         );
         let (mut packed, mut lister) = (Packed::default(), Lister::default());
-        if let Some(built) = &self.built {
-            packed.add_built(built, &mut lister)?;
-        }
         lister.private = self
             .private
             .iter()
             .flat_map(|path| path.canonicalize())
             .collect();
+        if let Some(project) = &self.built {
+            packed.add_built(project, &mut lister)?;
+        }
         for (path, from) in &self.named {
             let added = packed.add_named(path, from, &mut lister);
             added.with_context(|| format!("[files] {path:?}"))?;
@@ -113,8 +114,8 @@ impl Files {
 }
 
 impl Packed {
-    fn add_built(&mut self, built: &adapter::Output, lister: &mut Lister) -> anyhow::Result<()> {
-        let none = |_: &OsStr| false;
+    fn add_built(&mut self, project: &Path, lister: &mut Lister) -> anyhow::Result<()> {
+        let (built, none) = (adapter::Output::of(project), |_: &OsStr| false);
         if built.shared.exists() {
             let dirs = std::fs::read_dir(&built.shared)?.map(|dir| Ok(dir?.file_name()));
             let mut names = dirs.collect::<std::io::Result<Vec<_>>>()?;
@@ -126,7 +127,14 @@ impl Packed {
             }
         }
         if built.files.exists() {
-            self.add_layer(Path::new(""), &lister.list(&built.files, none)?, true)?;
+            let mut entries = lister.list(&built.files, none)?;
+            // The adapter has copied the project to a directory below the root, and does not know the flags.
+            entries.retain(|entry| {
+                let original = project.join(PathBuf::from_iter(entry.name.iter().skip(1)));
+                entry.is_dir
+                    || !(original.canonicalize()).is_ok_and(|real| lister.private.contains(&real))
+            });
+            self.add_layer(Path::new(""), &entries, true)?;
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ const ROLLOUT_CHECK: &str =
     "# Roll back a release that fails more requests than the previous one.\nrollout-check = true\n";
 const PROTECT_EVENT_PATHS: &str =
     "# Refuse clients on the paths of subscriptions and schedules.\nprotect-event-paths = true\n";
-const SANDBOX: &str = "\n[sandbox]\n# A new sandbox for each request would be several times slower. Requests in the same sandbox share global variables.\nrequests = 1000\n";
+const SANDBOX: &str = "\n[sandbox]\n# A new sandbox for each request would be several times slower. Requests in the same sandbox share global variables.\n";
 
 #[derive(Debug)]
 pub(super) struct Plan {
@@ -161,14 +161,14 @@ fn render(name: &str, handler: Option<&Handler>, site: Option<&Site>) -> String 
     }
     if let Some(handler) = handler {
         text += "\n[stores]\nbucket-scope = \"application\"\n";
-        if matches!(
-            handler.build,
-            Build::Adapter {
-                adapter: Adapter::Typescript,
-                ..
-            }
-        ) {
-            text += SANDBOX;
+        if let Build::Adapter { adapter, .. } = handler.build {
+            // As in the templates.
+            let requests = if adapter == Adapter::Python {
+                10_000
+            } else {
+                1000
+            };
+            text += &format!("{SANDBOX}requests = {requests}\n");
         }
     }
     text

@@ -5,11 +5,11 @@ const PLACEHOLDER: &str = "project-name";
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(super) enum Template {
-    /// Spin's SDK, built with Cargo
+    /// axum, built with Cargo
     Rust,
     /// Hono, built with Node.js
     Typescript,
-    /// Spin's SDK, built with componentize-py
+    /// Flask, built with componentize-py
     Python,
 }
 
