@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use anyhow::{anyhow, bail, ensure};
 use euston_api::keyvalue::DEFAULT_BUCKET;
@@ -136,6 +137,13 @@ impl Plan {
                     !is_set,
                     "a static site has no guest that could use {setting}"
                 );
+            }
+        }
+        for (path, _) in args.project.iter().flat_map(|one| &one.file.files) {
+            let mut volumes = args.volume.iter();
+            if let Some((claim, _)) = volumes.find(|(_, at)| Path::new(path).starts_with(at)) {
+                let warning = format!("the volume {claim} hides {path} of [files]");
+                plan.warnings.push(warning);
             }
         }
         if let Some(events) = &plan.events {

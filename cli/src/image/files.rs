@@ -2,13 +2,19 @@
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use euston_images::internal::{FileLayer, FileRoles, READ_ONLY_MAX, SITE_DIRECTORY, SiteSettings};
 
-use super::tree::{Entry, Lister, is_hidden};
+use super::tree::{COMPRESSED, Entry, Lister, is_hidden};
 use crate::adapter;
 use crate::project::{FILE, INDEX_PAGE, Project};
+
+/// Of files that are rarely meant for the public.
+const PRIVATE_ENDINGS: [&str; 5] = [".key", ".pem", ".db", ".sqlite", ".sqlite3"];
+/// A checkout writes files in any order.
+const CHECKOUT_TIME: Duration = Duration::from_secs(5);
 
 /// Where the files are.
 #[derive(Default)]
@@ -98,11 +104,17 @@ impl Files {
             packed.add_built(project, &mut lister)?;
         }
         for (path, from) in &self.named {
+            let mut others = self.named.iter().map(|(other, _)| other);
+            let below = others.find(|other| *other != path && Path::new(other).starts_with(path));
+            if let Some(other) = below.filter(|_| from.is_file() && path != "/") {
+                bail!("[files] {path:?} is a file, so it cannot contain {other:?}");
+            }
             let added = packed.add_named(path, from, &mut lister);
             added.with_context(|| format!("[files] {path:?}"))?;
         }
         if let Some((dir, fallback)) = &self.site {
-            packed.add_site(dir, fallback.as_deref(), has_program, &mut lister)?;
+            let added = packed.add_site(dir, fallback.as_deref(), has_program, &mut lister);
+            added.context("the static site")?;
         }
         ensure!(
             packed.roles.read_only.len() <= READ_ONLY_MAX,
@@ -189,6 +201,7 @@ impl Packed {
             let warning = "static.directory is the project itself, so its source code is published";
             self.warnings.push(warning.to_owned());
         }
+        self.warnings.extend(site_warnings(&entries));
         self.add_layer(Path::new(SITE_DIRECTORY), &entries, false)?;
         self.inputs.push(dir.to_owned());
         self.inputs.extend(entries.into_iter().map(|one| one.path));
@@ -213,5 +226,73 @@ impl Packed {
         }
         self.layers.push(layer);
         Ok(())
+    }
+}
+
+/// One for the first file of each kind that a site probably should not have.
+fn site_warnings(entries: &[Entry]) -> impl Iterator<Item = String> {
+    let private = entries.iter().find(|entry| {
+        let name = entry.name.to_string_lossy();
+        name.ends_with("node_modules") || PRIVATE_ENDINGS.iter().any(|end| name.ends_with(end))
+    });
+    let private =
+        private.map(|entry| format!("{:?} is published; move it if it is private", entry.path));
+    let modified = |path: &Path| path.metadata().ok()?.modified().ok();
+    let stale = entries.iter().find_map(|Entry { path, .. }| {
+        let original = COMPRESSED
+            .iter()
+            .find_map(|end| path.to_str()?.strip_suffix(end))?;
+        let lag = modified(Path::new(original))?
+            .duration_since(modified(path)?)
+            .ok()?;
+        (lag > CHECKOUT_TIME)
+            .then(|| format!("{path:?} is older than {original:?}, and browsers get it instead"))
+    });
+    private.into_iter().chain(stale)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::time::SystemTime;
+
+    use super::*;
+
+    #[test]
+    fn likely_mistakes_are_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let pack = |settings: &str| {
+            fs::write(dir.path().join(FILE), settings).unwrap();
+            let project = Project::find(dir.path()).unwrap().unwrap();
+            match Files::of_project(&project).pack(project.guest().is_some()) {
+                Ok(packed) => packed.warnings.join("\n"),
+                Err(error) => format!("{error:#}"),
+            }
+        };
+        let site = "static.directory = '.'";
+        let [_, compressed] = ["index.html", "index.html.gz"]
+            .map(|name| fs::File::create(dir.path().join(name)).unwrap());
+        assert_eq!(pack(site), "");
+        compressed.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        fs::write(dir.path().join("server.key"), "").unwrap();
+        for (settings, expected) in [
+            (site, "index.html.gz\" is older than"),
+            (site, "server.key\" is published"),
+            (
+                "static = {directory = '.', fallback = 'app.html'}",
+                "has no app.html",
+            ),
+            (
+                "source = 'a.wasm'\nstatic.directory = '.'",
+                "its source code is published",
+            ),
+            (
+                "source = 'a.wasm'\nfiles = {'/a' = 'index.html', '/a/b' = 'index.html'}",
+                "cannot contain \"/a/b\"",
+            ),
+        ] {
+            let text = pack(settings);
+            assert!(text.contains(expected), "{settings}: {text}");
+        }
     }
 }

@@ -7,12 +7,15 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 
 use crate::output;
+use crate::project::FILE;
 
 /// For all directories of one image. Its layers are held in memory, and each must fit into the registry.
 const BYTES_MAX: u64 = 500 << 20;
 const ENTRIES_MAX: usize = 100_000;
 /// Nodes unpack 100 levels.
 const DEPTH_MAX: usize = 64;
+/// The suffixes of precompressed files.
+pub(super) const COMPRESSED: [&str; 3] = [".br", ".gz", ".zst"];
 /// Omitted entries that a warning names.
 const NAMED_MAX: usize = 5;
 
@@ -36,7 +39,10 @@ pub(super) struct Lister {
 
 /// Whether a name is left out of a user's directory.
 pub(super) fn is_hidden(name: &OsStr) -> bool {
-    name.as_encoded_bytes().starts_with(b".") && name != ".well-known"
+    let name = name.to_string_lossy();
+    let mut plain = COMPRESSED.iter().filter_map(|end| name.strip_suffix(end));
+    let plain = plain.next().unwrap_or(&name);
+    (name.starts_with('.') && name != ".well-known") || plain == FILE || plain.ends_with(".env")
 }
 
 impl Lister {
@@ -44,11 +50,14 @@ impl Lister {
     pub(super) fn count(&mut self, path: &Path, bytes: u64) -> anyhow::Result<()> {
         self.bytes = self.bytes.saturating_add(bytes);
         self.entries += 1;
+        let (path, size) = (path.display(), output::size(BYTES_MAX));
         ensure!(
-            self.bytes <= BYTES_MAX && self.entries <= ENTRIES_MAX,
-            "with {}, the image exceeds {} or {ENTRIES_MAX} files",
-            path.display(),
-            output::size(BYTES_MAX)
+            self.bytes <= BYTES_MAX,
+            "with {path}, the image exceeds {size}"
+        );
+        ensure!(
+            self.entries <= ENTRIES_MAX,
+            "with {path}, the image exceeds {ENTRIES_MAX} entries"
         );
         Ok(())
     }
@@ -69,7 +78,7 @@ impl Lister {
             let shown = dir.join(&parent);
             ensure!(
                 above.len() < DEPTH_MAX,
-                "{} is nested too deeply",
+                "{} is nested more than {DEPTH_MAX} deep",
                 shown.display()
             );
             let found = fs::read_dir(&real_parent).with_context(|| cannot_read(&shown))?;
@@ -125,7 +134,7 @@ impl Lister {
             list += &format!(" and {} more", omitted.len() - NAMED_MAX);
         }
         self.warnings.push(format!(
-            "the image lacks {list}: it takes only files and directories with UTF-8 names, and links to those within their directory"
+            "the image lacks {list}: it takes only files and directories with UTF-8 names, and links to those that it takes from the same directory"
         ));
     }
 }
@@ -146,7 +155,9 @@ mod tests {
             ".env",
             ".git/z",
             ".well-known/w",
-            "prod.env",
+            "production",
+            "a/euston.toml",
+            "a/prod.env.gz",
             "../secret",
         ] {
             fs::create_dir_all(dir.join(file).parent().unwrap()).unwrap();
@@ -158,13 +169,13 @@ mod tests {
             ("b/a", "../a"),
             ("out", "../secret"),
             ("env", ".env"),
-            ("prod", "prod.env"),
+            ("prod", "production"),
             ("dangling", "none"),
         ] {
             symlink(target, dir.join(link)).unwrap();
         }
         let mut lister = Lister::default();
-        lister.private.push(dir.join("prod.env"));
+        lister.private.push(dir.join("production"));
         let entries = lister.list(&dir, is_hidden).unwrap();
         let files = entries.iter().filter(|entry| !entry.is_dir);
         let files = Vec::from_iter(files.map(|entry| entry.name.to_str().unwrap()));

@@ -155,6 +155,15 @@ fn plain(tree: &Tree, handler: Option<&Handler>) -> Option<Site> {
     let code = code
         .into_iter()
         .find(|(path, _)| is_within(path, &join(directory, "")));
+    let packages = Package::all(tree);
+    let unknown = packages.iter().filter(|_| handler.is_none()).find_map(|package| {
+        let has = |script: &&str| package.json["scripts"].get(script).is_some();
+        let script = ["build", "start"].into_iter().find(has)?;
+        Some(format!(
+            "{}: its `{script}` script is of no known tool and does not run, so {directory} is published as it is. For a build, set `command` under [build], and its output under [static]. A server must use Hono, Express or `export default {{ fetch }}`",
+            join(package.directory, "package.json")
+        ))
+    });
     Some(Site {
         kind: "a static site",
         directory: (*directory).to_owned(),
@@ -162,6 +171,6 @@ fn plain(tree: &Tree, handler: Option<&Handler>) -> Option<Site> {
         is_single_page: false,
         warnings: Vec::from_iter(code.map(|(path, _)| {
             format!("{path}: it is published as a file, and does not run; move the site's files to a directory of their own, and name that under [static]")
-        })),
+        }).into_iter().chain(unknown)),
     })
 }

@@ -328,3 +328,12 @@ proptest! {
         prop_assert_eq!(File::parse(&Plan::new(&tree, &name).unwrap().text).err(), None);
     }
 }
+
+#[test]
+fn a_script_that_does_not_run_is_named() {
+    for (script, page) in [("build", "src/index.html"), ("start", "public/index.html")] {
+        let package = format!(r#"{{"scripts": {{"{script}": "other"}}}}"#);
+        let warning = format!("package.json: its `{script}` script");
+        check_warnings(&[("package.json", &package), (page, "")], &[&warning]);
+    }
+}

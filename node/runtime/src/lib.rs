@@ -15,7 +15,8 @@
 //! | `triggers`, `config` | The running side of each trigger type; the arguments of a start |
 //! | `backends`, `host`, `image` | Which backends the allowed capabilities yield; their implementations; an application's code |
 //! | `deliveries`, `first_calls`, `site` | The mark and the paths of event deliveries; outcomes for the rollout check; static sites |
-//! | `capabilities`, `annotations`, `fencing`, `response`, [`disk`], `error` | Namespace policies; limits from annotations; suspended pods; responses to failed requests; file I/O |
+//! | `capabilities`, `annotations`, `fencing`, `response`, `error` | Namespace policies; limits from annotations; suspended pods; responses to failed requests |
+//! | [`disk`] | File I/O |
 
 mod annotations;
 mod application;

@@ -148,7 +148,7 @@ mod tests {
                 if line.starts_with('[') {
                     is_free = free.iter().any(|table| line.starts_with(table));
                 }
-                let (key, _) = line.split_once(" = ").filter(|_| !is_free)?;
+                let (key, _) = line.split_once(" = ").filter(|_| !is_free && !line.starts_with('#'))?;
                 Some((at, key.to_owned()))
             }));
             let (at, key) = index.get(&keys);

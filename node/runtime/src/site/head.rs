@@ -46,6 +46,10 @@ pub(super) async fn of(
             headers.append(name, value.clone());
         }
     }
+    if file.len == 0 {
+        // The library would describe a range of one byte.
+        headers.remove(header::RANGE);
+    }
     // RFC 9110, 13.1.5: a download that resumes after a deployment must start again.
     if let Some(expected) = request.get(header::IF_RANGE)
         && let Some(range) = headers.remove(header::RANGE)

@@ -142,7 +142,7 @@ async fn codings_ranges_and_preconditions_select_the_bytes() {
         ),
     ])
     .await;
-    assert_eq!(site.send("GET /empty range:bytes=0-").await.0.len(), 3);
+    site.check(&[("GET /empty range:bytes=0-", "200")]).await;
 }
 
 #[tokio::test]

@@ -50,7 +50,7 @@ fn the_command_line_imports_only_lower_layers() {
             // Commands.
             &["dev", "hollow", "member", "snapshot"],
             &["server"],
-            &["agent", "cloud", "new", "store"],
+            &["agent", "cloud", "init", "new", "store"],
             &["dashboard", "reload", "secret", "volume"],
             &["app"],
             &["certificate", "deploy", "encryption"],
@@ -59,7 +59,7 @@ fn the_command_line_imports_only_lower_layers() {
             &["kubeconfig", "status", "streaming"],
             // Flags and helpers that commands share.
             &["acme", "cluster", "project"],
-            &["global"],
+            &["adapter", "global"],
             &["logging", "node_options", "signals", "spin_project"],
             &[
                 "api_options",
@@ -72,6 +72,7 @@ fn the_command_line_imports_only_lower_layers() {
                 "scheduling",
             ],
             &[
+                "cache",
                 "download",
                 "output",
                 "parse",
@@ -80,6 +81,7 @@ fn the_command_line_imports_only_lower_layers() {
                 "retries",
                 "sessions",
             ],
+            &["terminal"],
         ],
     );
 }
@@ -197,9 +199,10 @@ fn the_runtime_imports_only_lower_layers() {
                 "fencing",
                 "first_calls",
                 "response",
-                "disk",
+                "site",
                 "error",
             ],
+            &["disk"],
         ],
     );
 }
