@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 status=0
 prepare() {
     echo "--- $*"
-    timeout --foreground 1200 "$@" && return
+    timeout --foreground 2400 "$@" && return
     echo "FAILED $*" >&2
     status=1
 }
