@@ -60,6 +60,8 @@ def build(package: Package, output: Path) -> None:
             "PYO3_BUILD_EXTENSION_MODULE": "1",
             "CARGO_TARGET_DIR": str(work / "target"),
             "CARGO_ENCODED_RUSTFLAGS": "",
+            # A linter that is meant for the caller's own code would judge this package.
+            "RUSTC_WORKSPACE_WRAPPER": "",
         }
         cargo = ["cargo", "rustc", "--release", "--lib", "--target", TARGET, "--crate-type", "staticlib"]
         run("cannot compile pydantic-core (`rustup update` may help)", cargo, env, source)
