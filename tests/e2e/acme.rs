@@ -320,3 +320,39 @@ async fn a_deployed_domain_gets_a_certificate() {
     assert_eq!(url, format!("https://localhost:{}\n", setup.https));
     setup.served("localhost", None).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_listener_gets_its_certificate_although_its_host_redirects() {
+    let Some(setup) = setup(3600, true).await else {
+        return;
+    };
+    let tls = json!({"certificateRefs": [{"name": "shop-tls"}]});
+    let gateway = json!({"kind": "Gateway", "metadata": {"name": "shop", "annotations": {"kubernetes.io/tls-acme": "true"}},
+    "spec": {"gatewayClassName": "euston", "listeners": [
+        {"name": "http", "protocol": "HTTP", "port": 80},
+        {"name": "https", "protocol": "HTTPS", "port": 443, "hostname": "shop.example", "tls": tls},
+    ]}});
+    let route = json!({"kind": "HTTPRoute", "metadata": {"name": "shop"}, "spec": {
+        "parentRefs": [{"name": "shop", "sectionName": "http"}], "hostnames": ["shop.example"],
+        "rules": [{"filters": [{"type": "RequestRedirect", "requestRedirect": {"scheme": "https"}}]}],
+    }});
+    for (plural, mut object) in [("httproutes", route), ("gateways", gateway)] {
+        object["apiVersion"] = json!("gateway.networking.k8s.io/v1");
+        until("the Gateway API is served", || async {
+            let request = http::Request::post(format!(
+                "/apis/gateway.networking.k8s.io/v1/namespaces/default/{plural}"
+            ));
+            let request = request
+                .header("content-type", "application/json")
+                .body(object.to_string().into_bytes());
+            setup
+                .client
+                .request_text(request.unwrap())
+                .await
+                .map_err(|error| error.to_string())
+        })
+        .await;
+    }
+    setup.served("shop.example", None).await;
+    solvers_are_gone(&setup.client).await;
+}

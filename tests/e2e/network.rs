@@ -1,6 +1,7 @@
 //! Two nodes, seen from outside: Ingresses on both, policies on every path, and a Deployment that
 //! scales to zero.
 
+mod gateway_api;
 mod teams;
 
 use std::net::SocketAddr;

@@ -54,6 +54,9 @@ pub(super) struct LogsArgs {
     /// Print each line's time
     #[arg(long)]
     pub(super) timestamps: bool,
+    /// Print the gateway's access log instead, as lines of JSON; `gateway.access-log` turns it on
+    #[arg(long, conflicts_with = "timestamps")]
+    pub(super) access: bool,
 }
 
 #[derive(Args, Debug)]

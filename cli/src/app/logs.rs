@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{anyhow, bail};
 use euston_api::logs::{Line, Logs, PATH};
 use euston_client::errors;
+use euston_gateway::model::ACCESS_LOG_KIND;
 use jiff::Timestamp;
 
 use super::args::LogsArgs;
@@ -22,6 +23,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Request<'a> {
     pub(super) app: &'a App,
+    /// The gateway's log of the Service with the application's name, instead of its output.
+    pub(super) is_access: bool,
     pub(super) since: Option<Timestamp>,
     pub(super) tail: Option<u32>,
     pub(super) cursor: Option<String>,
@@ -30,6 +33,11 @@ pub(super) struct Request<'a> {
 impl Request<'_> {
     fn url(&self, namespace: &str) -> String {
         let (kind, name) = (self.app.workload_kind(), self.app.name());
+        let kind = if self.is_access {
+            ACCESS_LOG_KIND
+        } else {
+            kind
+        };
         // Nodes may still have the lines of a deleted application of this name.
         let created = text(&self.app.object["metadata"]["creationTimestamp"]);
         let since = self.since.max(created.parse().ok());
@@ -81,6 +89,9 @@ pub(super) fn unavailable(logs: &Logs) -> Option<String> {
 }
 
 fn render(line: &Line, app: &App, args: &LogsArgs, format: Format) -> anyhow::Result<String> {
+    if args.access {
+        return Ok(format!("{}\n", line.text));
+    }
     if format == Format::Json {
         return Ok(serde_json::to_string(line)? + "\n");
     }
@@ -99,6 +110,7 @@ pub(super) async fn run(session: &Session, args: &LogsArgs) -> anyhow::Result<()
     let app = &bounded(lookup::selected(session, &args.app)).await?;
     let mut request = Request {
         app,
+        is_access: args.access,
         since: (args.since).and_then(|age| Timestamp::now().checked_sub(age).ok()),
         tail: args.tail,
         cursor: None,

@@ -236,6 +236,7 @@ pub(super) async fn show(session: &Session, argument: &Name) -> anyhow::Result<(
 async fn traps(target: &Target, app: &App) -> Vec<Trap> {
     let request = logs::Request {
         app,
+        is_access: false,
         since: None,
         tail: Some(0),
         cursor: None,

@@ -12,11 +12,11 @@ use serde_json::Value;
 use super::args::DeployArgs;
 use super::data::Migrations;
 use super::json::{number, text};
-use super::manifests::{self, Choices};
+use super::manifests::{self, Choices, Https};
 use super::plan::Plan;
 use super::target::Target;
 use super::variables::Setting;
-use super::{buckets, domains, events, migrate, removals, reset, url};
+use super::{buckets, domains, events, gateway, migrate, removals, reset, url};
 use crate::db::client::why_disabled;
 use crate::image::Source;
 use crate::project::NAME_LABEL;
@@ -129,12 +129,24 @@ pub(super) async fn run(
             "{path} stays protected; the first deployment after its backlog has drained opens it"
         ));
     }
+    let https = domains::prepare(target, plan, &existing.ingress).await?;
+    let wants_https = args
+        .project
+        .as_ref()
+        .is_some_and(|one| one.file.gateway.https_only);
+    if wants_https && https == Https::Off && !plan.domains.is_empty() {
+        warnings.push(format!(
+            "gateway.https-only has no effect without a certificate; give the servers --acme-directory, or create the Secret {}",
+            manifests::tls_secret(name)
+        ));
+    }
     let choices = Choices {
+        gateway: gateway::annotations(args, https != Https::Off, &existing.ingress),
         draining_paths,
         lists_events: events.is_some(),
         replicas: args.replicas.or(current).unwrap_or(1).max(1),
         node_port: args.node_port.or(current_port),
-        https: domains::prepare(target, plan, &existing.ingress).await?,
+        https,
         data: data_annotations(target, plan, existing.workload(), warnings).await?,
         scope: bucket_scope(target, args, plan, existing.workload(), warnings).await?,
     };
@@ -169,7 +181,7 @@ pub(super) async fn run(
     }
     for object in &objects {
         let written = write(target, args, object, false).await?;
-        if object["kind"] == "Service" && choices.node_port.is_none() {
+        if object["spec"]["type"] == "NodePort" && choices.node_port.is_none() {
             url::avoid_conflict(target, written).await?;
         }
     }
@@ -177,6 +189,12 @@ pub(super) async fn run(
     let ingress = objects.iter().find(|object| object["kind"] == "Ingress");
     let ingress = ingress.unwrap_or(&Value::Null);
     removed.extend(removals::of_ingress(&existing.ingress, ingress));
+    let has_node_port = gateway::has_node_port(args, &choices.gateway);
+    removed.extend(
+        current_port
+            .filter(|_| !has_node_port)
+            .map(|port| format!("node port {port}")),
+    );
     warnings.extend(removed.iter().map(|what| format!("removed the {what}")));
     images.push_tag(&tag, source.package()).await?;
     Ok(Applied {
@@ -211,6 +229,14 @@ async fn check_references(target: &Target, args: &DeployArgs, plan: &Plan) -> an
         ensure!(
             !found.is_null(),
             "volume {path}: PersistentVolumeClaim {claim} does not exist"
+        );
+    }
+    if let Some(secret) = gateway::password_secret(args) {
+        let (found, namespace) = (target.get("Secret", secret).await?, &target.namespace);
+        let has = |key: &str| found["data"][key].is_string();
+        ensure!(
+            has("auth") || (has("username") && has("password")),
+            "gateway.password-secret needs the keys username and password of the Secret {secret}; store each with `euston secret set {secret} KEY -n {namespace}`"
         );
     }
     for (name, setting) in &plan.env {

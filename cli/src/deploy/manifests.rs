@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::args::DeployArgs;
 use super::plan::{CONFIG_KEY, Plan, Workload};
 use super::variables::Setting;
-use super::{buckets, events};
+use super::{buckets, events, gateway};
 use crate::project::{File, NAME_LABEL};
 
 const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
@@ -43,6 +43,8 @@ pub(super) struct Choices {
     pub(super) replicas: i32,
     pub(super) node_port: Option<u16>,
     pub(super) https: Https,
+    /// The Ingress's annotations from `[gateway]`.
+    pub(super) gateway: BTreeMap<String, String>,
     /// The pods' annotations for their data.
     pub(super) data: BTreeMap<String, String>,
     pub(super) scope: BucketScope,
@@ -58,6 +60,7 @@ pub(super) fn plain(plan: &Plan, args: &DeployArgs) -> anyhow::Result<Vec<Value>
         replicas: args.replicas.unwrap_or(1),
         node_port: args.node_port,
         https: Https::Acme,
+        gateway: gateway::annotations(args, !plan.domains.is_empty(), &Value::Null),
         lists_events: plan.events.is_some(),
         draining_paths: BTreeSet::new(),
         data: plan.data.annotations.clone(),
@@ -97,10 +100,16 @@ pub(super) fn render(
     }
     if let Some(number) = plan.workload.port() {
         let mut port = json!({"protocol": "TCP", "port": number, "targetPort": number});
-        if let Some(node_port) = choices.node_port {
+        let has_node_port = gateway::has_node_port(args, &choices.gateway);
+        if let Some(node_port) = choices.node_port.filter(|_| has_node_port) {
             port["nodePort"] = json!(node_port);
         }
-        let spec = json!({"type": "NodePort", "selector": selector, "ports": [port]});
+        let kind = if has_node_port {
+            "NodePort"
+        } else {
+            "ClusterIP"
+        };
+        let spec = json!({"type": kind, "selector": selector, "ports": [port]});
         objects.push(object("v1", "Service", &plan.name, "spec", spec));
         if !plan.domains.is_empty() {
             let spec = ingress_spec(plan, number, choices.https);
@@ -110,6 +119,9 @@ pub(super) fn render(
                 TLS_ACME,
                 (choices.https == Https::Acme).then_some(true),
             );
+            for (key, value) in &choices.gateway {
+                annotate(&mut ingress, key, Some(value));
+            }
             objects.push(ingress);
         }
     }

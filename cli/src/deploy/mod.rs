@@ -1,7 +1,8 @@
 //! `euston deploy`: from a project or a built guest to a URL. See docs/guides/deploy.md.
 //!
 //! - `settings` completes the flags from `euston.toml`, `build` runs the build, and `artifact` reads its result.
-//! - `plan` and `manifests` decide what to run, and `reset` how an existing workload changes. `events` has its Triggers and PingSources.
+//! - `plan` and `manifests` decide what to run, and `reset` how an existing workload changes. `events` has its Triggers and PingSources,
+//!   and `gateway` the settings of its Ingress.
 //! - `rollout` runs `apply` and `wait`, and then verifies the addresses with `url` and `domains`.
 
 mod apply;
@@ -14,6 +15,7 @@ mod data;
 mod domains;
 pub(crate) mod event_warnings;
 pub(crate) mod events;
+mod gateway;
 pub(crate) mod json;
 mod logs;
 mod manifests;

@@ -108,6 +108,7 @@ impl Plan {
                 workload_name(&args.path.file_stem().unwrap_or_default().to_string_lossy())?
             }
         };
+        super::gateway::check(args)?;
         let mut seen = BTreeSet::new();
         let domains = args.domain.iter().filter(|host| seen.insert(*host));
         let repository = args.repository.clone().unwrap_or_else(|| name.clone());

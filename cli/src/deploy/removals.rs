@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use euston_spin::{ENV_LISTEN_ADDR, RUNTIME_CONFIG_PATH};
 use serde_json::Value;
 
+use super::gateway::project_keys;
 use super::json::{items, text};
 
 const GRACE_PERIOD: &str = "terminationGracePeriodSeconds";
@@ -47,14 +48,19 @@ pub(super) fn of_workload(before: &Value, after: &Value) -> Vec<String> {
     removed
 }
 
-/// The hosts and certificates that the Ingress `before` has and `after` lacks. Either may be null.
+/// The hosts, certificates and settings that the Ingress `before` has and `after` lacks. Either may be null.
 pub(super) fn of_ingress(before: &Value, after: &Value) -> Vec<String> {
     let settings = |ingress: &Value| {
         let hosts = items(&ingress["spec"]["rules"]).iter();
         let hosts = hosts.map(|rule| format!("domain {}", text(&rule["host"])));
         let tls = items(&ingress["spec"]["tls"]).iter();
         let tls = tls.map(|tls| format!("use of the certificate {}", text(&tls["secretName"])));
-        BTreeSet::from_iter(hosts.chain(tls))
+        let own = project_keys(ingress).filter(|key| key.starts_with("euston.dev/"));
+        BTreeSet::from_iter(
+            hosts
+                .chain(tls)
+                .chain(own.map(|key| format!("annotation {key}"))),
+        )
     };
     Vec::from_iter(&settings(before) - &settings(after))
 }

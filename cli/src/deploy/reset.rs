@@ -12,6 +12,7 @@ use euston_data::names::{APPLICATION_ANNOTATION, LOCAL_ANNOTATION, SHARED_ANNOTA
 use euston_spin::{PREFIX_ANNOTATION, SCOPE_ANNOTATION};
 use serde_json::{Value, json};
 
+use super::gateway::{FROM_PROJECT, project_keys};
 use super::json::{items, text};
 
 /// Annotations of the objects that flags set, and those that only `euston.toml` sets.
@@ -40,6 +41,9 @@ pub(super) fn patch(wanted: &Value, live: &Value, has_file: bool) -> Value {
     let mut patch = wanted.clone();
     let of_file = FILE_ANNOTATIONS.iter().filter(|_| has_file);
     for key in FLAG_ANNOTATIONS.iter().chain(of_file) {
+        unset_annotation(&mut patch, live, key);
+    }
+    for key in project_keys(live).chain([FROM_PROJECT]) {
         unset_annotation(&mut patch, live, key);
     }
     let (spec, live) = (&mut patch["spec"], &live["spec"]);

@@ -147,6 +147,9 @@ async fn urls(
     if domains.verified.is_some() {
         return Ok((domains.verified, domains.urls));
     }
+    if url::node_port(&service) == 0 {
+        return Ok((domains.urls.first().cloned(), domains.urls));
+    }
     let (url, warning) = url::find(target, plan, &service).await?;
     warnings.extend(warning);
     Ok((Some(url), domains.urls))

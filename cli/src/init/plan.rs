@@ -18,6 +18,7 @@ const ROLLOUT_CHECK: &str =
     "# Roll back a release that fails more requests than the previous one.\nrollout-check = true\n";
 const PROTECT_EVENT_PATHS: &str =
     "# Refuse clients on the paths of subscriptions and schedules.\nprotect-event-paths = true\n";
+const GATEWAY: &str = "\n[gateway]\n# Once a domain has a certificate, redirect HTTP to HTTPS and open no node port.\nhttps-only = true\n";
 const SANDBOX: &str = "\n[sandbox]\n# A new sandbox for each request would be several times slower. Requests in the same sandbox share global variables.\n";
 
 #[derive(Debug)]
@@ -144,6 +145,7 @@ fn render(name: &str, handler: Option<&Handler>, site: Option<&Site>) -> String 
     }
     text += ROLLOUT_CHECK;
     text += handler.map_or("", |_| PROTECT_EVENT_PATHS);
+    text += GATEWAY;
     commands.extend(site.and_then(|site| site.command.as_deref()));
     if !commands.is_empty() {
         build += &line("command", &commands.join(" && "));

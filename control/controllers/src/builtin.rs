@@ -97,7 +97,7 @@ fn roles(name: &str, group: &str) -> serde_json::Result<Vec<ClusterRole>> {
 }
 
 /// Whether some version of Euston created the definition and no user has applied another over it.
-fn is_ours(meta: &ObjectMeta) -> bool {
+pub(crate) fn is_ours(meta: &ObjectMeta) -> bool {
     let labels = meta.labels.as_ref();
     let annotations = meta.annotations.as_ref();
     let mut writers = meta.managed_fields.iter().flatten();
@@ -118,6 +118,13 @@ async fn renew(
         return Ok(());
     };
     current.spec = definition.spec.clone();
+    if let Some(annotations) = definition.metadata.annotations.clone() {
+        current
+            .metadata
+            .annotations
+            .get_or_insert_default()
+            .extend(annotations);
+    }
     let written = definitions
         .replace(name, &PostParams::default(), &current)
         .await;

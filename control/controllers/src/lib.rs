@@ -24,6 +24,7 @@ mod error;
 mod eventing;
 mod failed_pods;
 mod garbage;
+mod gateway;
 mod history;
 mod informers;
 mod job;
@@ -175,6 +176,7 @@ async fn run_until_shutdown(
         of("load-balancer"),
         !environment.cloud_load_balancers,
     ));
+    controllers.spawn(gateway::run(of("gateway")));
     controllers.spawn(demand::run(of("request-autoscaler")));
     controllers.spawn(knative::run(of("knative")));
     if let Some(dispatch) = environment.events.clone() {

@@ -4,9 +4,11 @@ use crate::config::AgentConfig;
 use crate::pod::bound::BoundPod;
 use crate::volumes::local_path;
 use euston_client::{Api, Informer, Selection, without_managed_fields};
+use euston_gateway::api::{Gateway, GatewayClass, GrpcRoute, HttpRoute, ReferenceGrant};
 use k8s_openapi::api::core::v1::{Namespace, Node as ApiNode, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass, NetworkPolicy};
+use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 #[derive(Clone)]
@@ -20,6 +22,12 @@ pub(crate) struct Informers {
     pub(crate) policies: Informer<NetworkPolicy>,
     pub(crate) classes: Informer<IngressClass>,
     pub(crate) ingresses: Informer<Ingress>,
+    /// The Gateway API, which an earlier control plane does not serve.
+    pub(crate) gateway_classes: Informer<GatewayClass>,
+    pub(crate) gateways: Informer<Gateway>,
+    pub(crate) grants: Informer<ReferenceGrant>,
+    pub(crate) http_routes: Informer<HttpRoute>,
+    pub(crate) grpc_routes: Informer<GrpcRoute>,
 }
 
 impl Informers {
@@ -45,6 +53,23 @@ impl Informers {
             policies: Informer::start(client(), Selection::all(), stop.clone()),
             classes: Informer::start(client(), Selection::all(), stop.clone()),
             ingresses: Informer::start(client(), Selection::all(), stop.clone()),
+            gateway_classes: Informer::builder(Api::all(client()))
+                .optional()
+                .start(stop.clone()),
+            gateways: Informer::builder(Api::all(client()))
+                .optional()
+                .start(stop.clone()),
+            grants: Informer::builder(Api::all(client()))
+                .optional()
+                .start(stop.clone()),
+            http_routes: Informer::builder(Api::<HttpRoute>::all(client()))
+                .optional()
+                .trim(|route| route.status = Value::Null)
+                .start(stop.clone()),
+            grpc_routes: Informer::builder(Api::<GrpcRoute>::all(client()))
+                .optional()
+                .trim(|route| route.status = Value::Null)
+                .start(stop.clone()),
         }
     }
 
@@ -73,5 +98,10 @@ impl Informers {
             && self.policies.populated().await
             && self.classes.populated().await
             && self.ingresses.populated().await
+            && self.gateway_classes.populated().await
+            && self.gateways.populated().await
+            && self.grants.populated().await
+            && self.http_routes.populated().await
+            && self.grpc_routes.populated().await
     }
 }

@@ -258,7 +258,9 @@ impl Agent {
         let informers = Informers::start(&config, &shutdown, &feeds);
         follow_network(&node, &net, transport, &informers, &mut tasks);
         workers.launcher.links.follow(&informers.services);
-        network_sync.follow(&net, &workers.launcher.configs, &mut tasks, &informers);
+        network_sync.log_to(workers.launcher.recent_logs.access_log(&config.node_name));
+        let sources = (&net, &workers.launcher.configs);
+        network_sync.follow((&config, &shutdown), sources, &mut tasks, &informers);
         for dns in dns {
             tasks.spawn(dns.serve(feeds.clone()));
         }

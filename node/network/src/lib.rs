@@ -8,7 +8,7 @@
 //!
 //! | Modules | Role |
 //! | --- | --- |
-//! | `nodeport`, `gateway`, `dns` | Listeners on the node's addresses: [`NodePorts`], the [`Gateway`] for Ingresses, and [`Dns`] |
+//! | `nodeport`, `gateway`, `dns` | Listeners on the node's addresses: [`NodePorts`], the [`Gateway`] for Ingresses and routes, and [`Dns`] |
 //! | `podnet` | [`PodNet`], the public interface to everything below |
 //! | `routing` | Routes an HTTP request to a pod, through a Service, or outside |
 //! | [`sockets`] | Routes TCP and UDP, and resolves names for guests |
@@ -75,7 +75,7 @@ pub mod internal {
     pub use crate::event::{
         DELIVERY_WAIT_MAX, EVENT_OPTIONS, EVENT_WAIT_MAX, EventDelivery, EventOutcome, EventRole,
     };
-    pub use crate::gateway::ExactPaths;
+    pub use crate::gateway::{AccessLog, ExactPaths, PasswordSlot, RouteKey, Sockets};
     pub use crate::table::{CallClass, FIRST_CALLS, FirstCalls};
 }
 
@@ -93,7 +93,7 @@ pub use extensions::{Held, sent_by, source_address};
 pub use gateway::CertificateSlot;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
-pub use gateway::fuzz::gateway_paths;
+pub use gateway::fuzz::{gateway_paths, proxy_header};
 pub use gateway::{
     Backend as IngressBackend, BadCertificate, Certificates, FORCE_TLS, Gateway, GatewayConfig,
     IngressDef, ListenPort, Route, Routes,

@@ -371,9 +371,11 @@ async fn serve(
             let version = request.version();
             let response = match server::read_request(request, at.port(), Some(forwarded_for)) {
                 Ok(request) => {
-                    let request = request.map(with_read_timeout);
+                    let (head, body) = request.into_parts();
+                    let (body, activity) = with_read_timeout(body);
+                    let request = Request::from_parts(head, body);
                     match net.send_node_port(at, client, request).await {
-                        Ok(response) => normalize_response(response),
+                        Ok(response) => activity.follow(normalize_response(response)),
                         Err(error) => failure(&error),
                     }
                 }

@@ -228,3 +228,90 @@ fn watch_rebuilds_after_an_error_and_follows_a_replaced_cluster() {
     serves(&next_url(), "Hello, two!");
     watching.interrupt();
 }
+
+#[test]
+fn a_protected_project_has_no_node_port_and_keeps_its_users_annotations() {
+    let Some(session) = Session::start(&[]) else {
+        return;
+    };
+    let (temp, hello) = (tempfile::tempdir().unwrap(), guest("hello.wasm"));
+    let with = |keys: &str| {
+        let base = format!("name = 'web'\nsource = '{hello}'\ndomains = ['localhost']");
+        fs::write(temp.path().join("euston.toml"), format!("{base}\n{keys}")).unwrap();
+        deploy(temp.path(), &session.cluster, "")
+    };
+    let output = |command: &mut Command| {
+        let child = command.stdout(Stdio::piped()).spawn().unwrap();
+        String::from_utf8(finish(child, "a client").stdout).unwrap()
+    };
+    let eventually = |command: &mut Command, text: &str| {
+        let has_text = (0..300).any(|_| {
+            std::thread::sleep(Duration::from_millis(100));
+            output(command).contains(text)
+        });
+        assert!(has_text, "{text}: {}", output(command));
+    };
+    let curl = |url: &str, user: &str| {
+        let mut command = Command::new("curl");
+        command.args(["-si", "--noproxy", "*", "-u", user, url]);
+        command
+    };
+    let open = with("").unwrap();
+    session.prints(
+        "annotate ingress web euston.dev/compression=true",
+        "annotated",
+    );
+    let protected = "[gateway]\npassword-secret = 'login'\naccess-log = true";
+    assert!(
+        with(protected)
+            .unwrap_err()
+            .contains("euston secret set login")
+    );
+    assert!(
+        with(&format!("node-port = 30669\n{protected}"))
+            .unwrap_err()
+            .contains("would bypass")
+    );
+    session.prints(
+        "create secret generic login --from-literal username=ada --from-literal password=secret",
+        "created",
+    );
+    let removed = with(protected).unwrap()["removed"].to_string();
+    assert!(removed.contains("node port"), "{removed}");
+    eventually(&mut curl(url(&open), "ada:wrong"), " 401 ");
+    eventually(&mut curl(url(&open), "ada:secret"), "Hello");
+    let mut logs = Command::new(binary());
+    logs.args(["app", "logs", "web", "--access"])
+        .env("KUBECONFIG", session.cluster.kubeconfig());
+    eventually(&mut logs, r#""status":401"#);
+
+    // Flags alone do not remove the protection.
+    let elsewhere = tempfile::tempdir().unwrap();
+    deploy(
+        elsewhere.path(),
+        &session.cluster,
+        &format!("{hello} --name web --domain localhost"),
+    )
+    .unwrap();
+    session.prints("get service web", "ClusterIP");
+    assert!(output(&mut curl(url(&open), "ada:wrong")).contains(" 401 "));
+
+    let again = with("gateway.https-only = true").unwrap();
+    assert!(
+        again["warnings"]
+            .to_string()
+            .contains("without a certificate"),
+        "{again}"
+    );
+    assert!(
+        again["removed"].to_string().contains("basic-auth-secret"),
+        "{again}"
+    );
+    eventually(&mut curl(url(&open), "ada:wrong"), "Hello");
+    session.prints("get service web", "NodePort");
+    session.prints("create secret generic web-tls", "created");
+    assert!(url(&with("gateway.https-only = true").unwrap()).starts_with("https://localhost"));
+    eventually(&mut curl(url(&open), "ada:wrong"), " 308 ");
+    session.prints("get service web", "ClusterIP");
+    session.prints("get ingress web -o yaml", "euston.dev/compression");
+}

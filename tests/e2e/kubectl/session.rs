@@ -53,6 +53,11 @@ impl Session {
             .expect(&self.cluster, "default", line, input, wanted);
     }
 
+    /// Runs kubectl once, and returns all that it printed, whether or not it succeeded.
+    pub fn run(&self, line: &str) -> String {
+        self.kubectl.run(&self.cluster, "default", line, "").1
+    }
+
     pub fn prints(&self, line: &str, text: &str) {
         self.expect(line, "", (true, text));
     }

@@ -126,6 +126,34 @@ async fn applications_serve_without_quorum_and_come_back_from_the_checkpoint() {
         json!({"metadata": named, "spec": {"defaultBackend": backend}}),
     )
     .await;
+    let listeners = json!([{"name": "http", "protocol": "HTTP", "port": 80}]);
+    let redirect =
+        json!({"type": "RequestRedirect", "requestRedirect": {"hostname": "moved.example"}});
+    let rules = json!([{"matches": [{"path": {"value": "/moved"}}], "filters": [redirect]}]);
+    for (kind, spec) in [
+        (
+            "Gateway",
+            json!({"gatewayClassName": "euston", "listeners": listeners}),
+        ),
+        ("HTTPRoute", json!({"parentRefs": [named], "rules": rules})),
+    ] {
+        const API: &str = "gateway.networking.k8s.io/v1";
+        let object = json!({"apiVersion": API, "kind": kind, "metadata": named, "spec": spec});
+        until("the Gateway API is served", || async {
+            let request = http::Request::post(format!(
+                "/apis/{API}/namespaces/default/{}s",
+                kind.to_lowercase()
+            ));
+            let request = request
+                .header("content-type", "application/json")
+                .body(object.to_string().into_bytes());
+            client
+                .request_text(request.unwrap())
+                .await
+                .map_err(|error| error.to_string())
+        })
+        .await;
+    }
     let closed = json!({"app": "closed"});
     create::<Pod>(
         client,
@@ -184,6 +212,7 @@ async fn applications_serve_without_quorum_and_come_back_from_the_checkpoint() {
     let (_first, _) = start_offline(&site, "server", "s1", 1);
     (agent, _) = start_offline(&site, "agent", "w1", 101);
     responds(&gateway, "cardamom").await;
+    responds(&format!("{gateway}moved"), "302").await;
     all_serve().await;
     responds(&format!("{idle}env"), "idle-").await;
     let refused = get_once(&fenced).await.unwrap_err();

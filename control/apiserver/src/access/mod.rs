@@ -4,6 +4,7 @@
 //! revokes a permission returns once this server's cache has it. Other servers apply it as their
 //! caches catch up.
 
+mod gateway_api;
 mod image_usage;
 mod impersonation;
 mod index;
@@ -25,6 +26,7 @@ use parking_lot::MappedRwLockReadGuard;
 
 use crate::resources::table::Table;
 use crate::storage::{Derived, ResourceCache, Storage};
+use gateway_api::GatewaySecrets;
 pub use image_usage::ImageUsage;
 use index::PolicyIndex;
 use ingress::CertificateIndex;
@@ -48,6 +50,7 @@ pub struct Access {
     policy: Derived<PolicyIndex>,
     nodes: Derived<NodeIndex>,
     certificates: Derived<CertificateIndex>,
+    gateway_secrets: GatewaySecrets,
     standbys: Arc<Derived<StandbyIndex>>,
     /// PersistentVolumes, where that kind is served.
     volumes: Option<Arc<ResourceCache>>,
@@ -62,7 +65,7 @@ impl Access {
     /// # Errors
     /// Store errors; 500 if a required kind is not registered.
     pub async fn start(
-        table: &Table,
+        table: &Arc<Table>,
         storage: &Storage,
         keys_url: String,
         oidc: Option<Arc<Oidc>>,
@@ -84,6 +87,7 @@ impl Access {
         let standbys = Arc::new(Derived::new(vec![cache(("apps", "deployments"))?]));
         Ok(Access {
             certificates: Derived::new(gateway.collect::<Result<Vec<_>>>()?),
+            gateway_secrets: GatewaySecrets::new(table.clone()),
             policy: Derived::new(sources),
             nodes: Derived::new(vec![cache(("", "pods"))?]),
             volumes: table.row_of("", "persistentvolumes").map(|row| row.cache),

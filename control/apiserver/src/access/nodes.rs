@@ -75,7 +75,9 @@ impl Access {
             Verdict::Allowed => true,
             Verdict::IfReferred(what, name) => {
                 self.nodes.now().0.refers(node, what, space, name)
-                    || what == Referred::Secret && self.certificates.now().0.need(space, name)
+                    || what == Referred::Secret
+                        && (self.certificates.now().need(space, name)
+                            || self.gateway_secrets.need(space, name))
                     || what == Referred::Bucket
                         && self.standbys.now().0.has_bucket(node, space, name)
                     || what == Referred::Database

@@ -1,19 +1,22 @@
-//! Refuses Ingresses that the nodes' gateway would not serve as written, and malformed host reservations.
+//! Refuses Ingresses that the nodes' gateway would not serve as written, and malformed settings of the gateway. Warns of the
+//! objects that an Ingress names in vain.
 
-use euston_api::exposure::ingress_restriction;
 use euston_api::field::{ErrorList, Path};
-use euston_api::gateway::{
-    Extent, RESERVED_HOSTS, Reservations, claimed_hosts, restricted_extent, uses_regex,
-};
+use euston_api::gateway::{RESERVED_HOSTS, Reservations, claimed_hosts};
 use euston_api::ingress::{CONTROLLER, class_of, is_ours};
+use euston_gateway::ingress::{References, problems, unmatchable_paths};
+use euston_gateway::{annotations, api, class};
 use euston_model::error::Result;
 use euston_model::kind::Part;
 use euston_model::object::AnyObject;
+use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::plugin::{Lookup, Plugin, Request};
 use crate::resources::metadata::refuse;
+use crate::resources::table::Table;
+use crate::storage::ObjectKey;
 
 /// Only new violations are refused, so that a stored object can still be changed and deleted. Nodes enforce the same rules.
 pub struct GatewayRules {
@@ -23,6 +26,12 @@ pub struct GatewayRules {
 
 impl Plugin for GatewayRules {
     fn validate(&self, request: &Request<'_>, object: &dyn AnyObject) -> Result<()> {
+        let names = &request.resource.kind.names;
+        if let ("networking.k8s.io", "Ingress") | (api::GROUP, "HTTPRoute" | "GRPCRoute") =
+            (&*names.group, &*names.kind)
+        {
+            validate_annotations(request, object, annotations::check)?;
+        }
         if let Some(class) = object.as_any().downcast_ref::<IngressClass>() {
             return validate_class(request, class);
         }
@@ -30,8 +39,8 @@ impl Plugin for GatewayRules {
             return Ok(());
         };
         let old = request.old.and_then(|old| self.served(old));
-        let stored = old.map(unknown_patterns).unwrap_or_default();
-        if let Some(pattern) = unknown_patterns(ingress).difference(&stored).next() {
+        let stored = old.map(unmatchable_paths).unwrap_or_default();
+        if let Some(pattern) = unmatchable_paths(ingress).difference(&stored).next() {
             let why = format!(
                 "it restricts access to the pattern {pattern:?}, which the gateway cannot match; list the paths as prefixes"
             );
@@ -61,51 +70,81 @@ impl GatewayRules {
     }
 }
 
-fn unknown_patterns(ingress: &Ingress) -> BTreeSet<&str> {
-    let spec = ingress
-        .spec
-        .iter()
-        .filter(|_| ingress_restriction(ingress).is_some());
-    let rules = spec.flat_map(|spec| spec.rules.iter().flatten());
-    let paths = rules.flat_map(|rule| rule.http.iter().flat_map(|http| &http.paths));
-    let uses_regex = uses_regex(ingress);
-    let unknown = paths.filter(|path| restricted_extent(path, uses_regex).1 == Extent::Unknown);
-    unknown.filter_map(|path| path.path.as_deref()).collect()
-}
-
-fn validate_class(request: &Request<'_>, class: &IngressClass) -> Result<()> {
-    let list = |object: &dyn AnyObject| {
-        object
-            .meta()
-            .annotations
-            .as_ref()?
-            .get(RESERVED_HOSTS)
-            .cloned()
-    };
-    if list(class).is_none() || list(class) == request.old.and_then(list) {
-        return Ok(());
-    }
-    let (mut errors, path) = (
-        ErrorList::new(),
-        Path::new("metadata")
-            .child("annotations")
-            .key(RESERVED_HOSTS),
-    );
-    if let Some(entry) = Reservations::invalid_entry(class) {
-        errors.invalid(
-            path,
-            entry,
-            "must be HOST=NAMESPACE, such as *.example.org=shop",
-        );
-    } else if !is_ours(class) {
-        errors.forbidden(
-            path,
-            format!("has an effect only with the controller {CONTROLLER}"),
-        );
+/// Checks the values of Euston's annotations that are new.
+fn validate_annotations(
+    request: &Request<'_>,
+    object: &dyn AnyObject,
+    check: impl Fn(&str, &str) -> std::result::Result<(), String>,
+) -> Result<()> {
+    let (meta, mut errors) = (object.meta(), ErrorList::new());
+    let old = request.old.and_then(|old| old.meta().annotations.as_ref());
+    for (key, value) in meta.annotations.iter().flatten() {
+        let is_new =
+            key.starts_with("euston.dev/") && old.and_then(|old| old.get(key)) != Some(value);
+        if let Some(Err(why)) = is_new.then(|| check(key, value)) {
+            errors.invalid(
+                Path::new("metadata").child("annotations").key(key),
+                value.as_str(),
+                why,
+            );
+        }
     }
     refuse(
         request.resource,
-        class.metadata.name.as_deref().unwrap_or_default(),
+        meta.name.as_deref().unwrap_or_default(),
         &errors,
     )
+}
+
+fn validate_class(request: &Request<'_>, object: &IngressClass) -> Result<()> {
+    validate_annotations(request, object, |key, value| {
+        if let Some(entry) = Reservations::invalid_entry(object).filter(|_| key == RESERVED_HOSTS) {
+            return Err(format!(
+                "{entry:?} must be HOST=NAMESPACE, such as *.example.org=shop"
+            ));
+        }
+        if [RESERVED_HOSTS, class::DEFAULTS, class::TRUSTED_PROXIES].contains(&key)
+            && !is_ours(object)
+        {
+            return Err(format!(
+                "has an effect only with the controller {CONTROLLER}"
+            ));
+        }
+        class::check(key, value)
+    })
+}
+
+struct Cached<'a>(&'a Table);
+
+impl References for Cached<'_> {
+    fn class(&self, name: &str) -> Option<Arc<IngressClass>> {
+        Lookup::new(
+            self.0
+                .find("networking.k8s.io", "v1", "ingressclasses")?
+                .cache,
+        )
+        .get(name)
+    }
+
+    fn service(&self, namespace: &str, name: &str) -> Option<Arc<Service>> {
+        Lookup::new(self.0.find("", "v1", "services")?.cache).get_in(namespace, name)
+    }
+
+    fn has_secret(&self, namespace: &str, name: &str) -> bool {
+        let secrets = self.0.find("", "v1", "secrets");
+        secrets.is_some_and(|row| {
+            row.cache
+                .get(&ObjectKey::new(Some(namespace), name))
+                .is_some()
+        })
+    }
+}
+
+/// What keeps an Ingress from working now; nothing for another kind.
+pub fn ingress_warnings(table: &Table, object: &dyn AnyObject) -> Vec<String> {
+    let ingress = object.as_any().downcast_ref::<Ingress>();
+    let found = ingress
+        .into_iter()
+        .flat_map(|ingress| problems(ingress, &Cached(table)));
+    found.map(|problem| problem.message).collect()
 }

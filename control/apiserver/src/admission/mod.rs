@@ -41,6 +41,7 @@ use k8s_openapi::api::core::v1::Service;
 use serde::Serialize;
 
 pub use attributes::{AdmissionAttributes, Connection};
+pub use gateway::ingress_warnings;
 pub use knative::Knative;
 pub use mutations::Mutations;
 pub use plugin::{Plugin, Request};

@@ -8,7 +8,7 @@ use euston_model::options::WriteOptions;
 
 use super::ownership::{self, Owners};
 use super::{ATTEMPTS_MAX, Registry, Saved, admission_precondition, is_final};
-use crate::admission::{AdmissionAttributes, Request, Reservation, no_effect};
+use crate::admission::{self, AdmissionAttributes, Request, Reservation, no_effect};
 use crate::resources::{Resource, metadata};
 use crate::storage::ObjectKey;
 
@@ -152,6 +152,7 @@ impl Registry {
         warnings.extend(self.admission.validate_workload(&ask).await?);
         warnings.extend(self.admission.validate_dynamic(&ask).await?);
         warnings.extend(rules.warnings(object.as_ref()));
+        warnings.extend(admission::ingress_warnings(self.table(), object.as_ref()));
         // Without the addresses that the server allocated, which need no warning.
         let json = resource.encode(bare.as_ref().unwrap_or(&object))?;
         warnings.extend(no_effect::warnings(

@@ -12,7 +12,7 @@ use euston_model::options::WriteOptions;
 use super::full_store::advances_deletion;
 use super::ownership::{self, Owners};
 use super::{ATTEMPTS_MAX, Registry, Saved, admission_precondition, is_final};
-use crate::admission::{AdmissionAttributes, Request, Reservation, no_effect};
+use crate::admission::{self, AdmissionAttributes, Request, Reservation, no_effect};
 use crate::resources::{Resource, metadata, name_of};
 use crate::storage::{Claims, Entry, ObjectKey};
 
@@ -227,6 +227,7 @@ impl Registry {
         warnings.extend(resource.kind.rules.warnings(new.as_ref()));
         let lean = resource.encode(&new)?;
         if !matches!(part, Part::Status | Part::Computed) {
+            warnings.extend(admission::ingress_warnings(self.table(), new.as_ref()));
             let namespace = new.meta().namespace.as_deref();
             warnings.extend(no_effect::warnings(
                 &resource.kind.names,

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use euston_api::gateway::{Precedence, Reservations, claimed_hosts, wildcard_of};
+use euston_gateway::annotations::{self, Defaults};
+use euston_gateway::model::Kind;
 use k8s_openapi::api::networking::v1::Ingress;
 
 /// Conflicts that are reported for one Ingress.
@@ -51,6 +53,11 @@ fn claims_of(ingress: &Ingress) -> BTreeMap<Subject, Arc<str>> {
         {
             claim(host, Part::Certificate, &secret);
         }
+    }
+    // A canary repeats the paths of its production Ingress on purpose.
+    let policy = annotations::read(Kind::Ingress, &ingress.metadata, Defaults::Euston).policy;
+    if policy.canary.is_some() {
+        return claims;
     }
     let rules = spec.rules.as_deref().unwrap_or_default();
     for rule in rules {

@@ -12,7 +12,7 @@ use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use super::conflicts::Claims;
 
 /// Events expire after an hour, so those of lasting conflicts are recorded again.
-const REPEAT: Duration = Duration::from_secs(45 * 60);
+pub(super) const REPEAT: Duration = Duration::from_secs(45 * 60);
 
 /// Runs until the informers stop.
 pub(super) async fn report(
@@ -72,8 +72,10 @@ pub(super) async fn report(
                 known.remove(&key),
                 ingresses.get_key(&key).filter(is_served),
             );
-            let [before, after] =
-                [&old, &new].map(|one| one.as_ref().map(|one| (&one.metadata.uid, &one.spec)));
+            let [before, after] = [&old, &new].map(|one| {
+                one.as_ref()
+                    .map(|one| (&one.metadata.uid, &one.metadata.annotations, &one.spec))
+            });
             if before != after {
                 old.iter().for_each(|old| claims.remove(old));
                 added.extend(new.clone());

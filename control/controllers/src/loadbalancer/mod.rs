@@ -1,9 +1,10 @@
 //! Writes the addresses of Ingresses and LoadBalancer Services. Every node is a gateway, so these
-//! are node addresses. Also reports conflicts between Ingresses.
+//! are node addresses. Also reports conflicts between Ingresses, and their problems.
 
 mod conflicts;
 mod events;
 mod plan;
+mod problems;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use serde_json::json;
 
 use crate::Shared;
 use crate::error::{Attempt, Error};
+use crate::gateway::watch::BY_REFERENCE;
 use crate::run::{Reconcile, run_controller};
 
 /// Objects written at once. A node change updates all of them, but that is not urgent.
@@ -38,8 +40,9 @@ struct Services {
 /// Services are left to a cloud controller unless `with_services`.
 pub(crate) async fn run(shared: Arc<Shared>, with_services: bool) {
     let start = || shared.client.clone();
-    let ingresses: Informer<Ingress> =
-        Informer::start(start(), Selection::all(), shared.shutdown.clone());
+    let ingresses = Informer::builder(Api::<Ingress>::all(start()))
+        .index(BY_REFERENCE, problems::references)
+        .start(shared.shutdown.clone());
     let classes: Informer<IngressClass> =
         Informer::start(start(), Selection::all(), shared.shutdown.clone());
     if !(ingresses.synced().await && classes.synced().await) {
@@ -92,6 +95,12 @@ pub(crate) async fn run(shared: Arc<Shared>, with_services: bool) {
         }
     });
     let recorder = EventRecorder::new(shared.client.clone(), "ingress-controller", None);
+    let problems = problems::report(
+        shared.clone(),
+        recorder.clone(),
+        ingresses.clone(),
+        classes.clone(),
+    );
     let conflicts = events::report(recorder, ingresses.clone(), classes.clone());
     let controller = Ingresses {
         shared: shared.clone(),
@@ -104,6 +113,7 @@ pub(crate) async fn run(shared: Arc<Shared>, with_services: bool) {
     };
     tokio::join!(
         conflicts,
+        problems,
         run_controller("ingress-status", of_ingresses, WORKERS, &shared, controller),
         run_controller(
             "load-balancer-status",

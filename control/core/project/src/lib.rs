@@ -13,6 +13,7 @@ mod events;
 mod file;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
+mod gateway;
 #[doc(hidden)]
 pub mod migrations;
 mod reader;
@@ -23,6 +24,7 @@ pub mod values;
 pub use content::{Adapter, Site};
 pub use events::{Events, Schedule, Subscription};
 pub use file::File;
+pub use gateway::Gateway;
 pub use reader::Invalid;
 pub use settings::Settings;
 pub use spin::{ComponentBuild, SpinManifest};

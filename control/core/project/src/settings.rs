@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::content::{self, Adapter, Site};
 use crate::events::Events;
 use crate::file::File;
+use crate::gateway::Gateway;
 use crate::reader::{self, Invalid, Reader};
 use crate::values;
 
@@ -29,6 +30,7 @@ pub struct Settings {
     pub files: Vec<(String, PathBuf)>,
     pub site: Option<Site>,
     pub protect_event_paths: bool,
+    pub gateway: Gateway,
     pub requests_at_once: Option<u32>,
     pub grace_period: Option<Duration>,
     pub subjects: Vec<String>,
@@ -70,6 +72,7 @@ impl Settings {
             files: keys.entries("files", content::file)?,
             site: Site::read(&mut keys)?,
             protect_event_paths: keys.boolean("protect-event-paths")?,
+            gateway: Gateway::read(&mut keys)?,
             requests_at_once: keys.number("limits.requests-at-once", 1..=1_000_000)?,
             grace_period: keys.string("limits.grace-period", values::request_timeout)?,
             subjects: keys.list("messaging.subscriptions", word)?,

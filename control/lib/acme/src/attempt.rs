@@ -8,6 +8,7 @@ use euston_client::{Api, ObjectKey};
 use euston_retry::Policy;
 use euston_tls::Certificate;
 use instant_acme::{CertificateIdentifier, Order, OrderStatus};
+use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::Client;
@@ -67,7 +68,7 @@ pub(crate) struct Attempt<'a> {
     /// The Secret as it was before the attempt.
     pub(crate) secret: Option<&'a Secret>,
     /// Owns the solver.
-    pub(crate) owner: &'a Ingress,
+    pub(crate) owner: &'a ObjectReference,
     pub(crate) replaces: Option<CertificateIdentifier<'static>>,
 }
 

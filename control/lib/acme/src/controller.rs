@@ -1,13 +1,15 @@
-//! Follows Ingresses and the Secrets of their certificates, and places orders.
+//! Follows Ingresses, Gateways and the Secrets of their certificates, and places orders.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use euston_client::errors::is_not_found;
 use euston_client::{
-    Api, EventRecorder, EventType, Informer, Next, ObjectKey, Selection, WorkQueue, reference,
-    run_workers, without_managed_fields,
+    Api, EventRecorder, EventType, Informer, Next, ObjectKey, Selection, WorkQueue, run_workers,
+    without_managed_fields,
 };
+use euston_gateway::api::Gateway;
+use euston_gateway::ingress::wants_acme;
 use euston_tls::Certificate;
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Secret;
@@ -23,6 +25,7 @@ use crate::metrics::{self, Statuses};
 use crate::plan::{self, DIRECTORY, MANAGED, Plan};
 use crate::record::Record;
 use crate::renewal::Suggestions;
+use crate::requester::{self, Requester};
 use crate::session::Session;
 use crate::store::{self, ORDER_FOR, Store, Stored};
 use crate::{Issuer, solver};
@@ -40,6 +43,7 @@ struct Controller {
     client: Client,
     issuer: Option<Issuer>,
     ingresses: Informer<Ingress>,
+    gateways: Informer<Gateway>,
     events: EventRecorder,
     store: Store,
     suggestions: Suggestions,
@@ -53,7 +57,7 @@ fn secrets_of(ingress: &Ingress) -> Vec<ObjectKey> {
     let requested =
         plan::requests(ingress).map(|tls| tls.secret_name.as_deref().unwrap_or_default());
     let mut names: Vec<&str> = requested.collect();
-    if names.is_empty() && plan::is_opted_in(ingress) {
+    if names.is_empty() && wants_acme(&ingress.metadata) {
         names.push("");
     }
     names.extend(solver::secret_of(ingress).map(String::as_str));
@@ -63,7 +67,24 @@ fn secrets_of(ingress: &Ingress) -> Vec<ObjectKey> {
         .collect()
 }
 
-/// Runs until `shutdown`. Without an issuer, it only reports the Ingresses that ask for certificates.
+/// The same for a Gateway.
+fn secrets_of_gateway(gateway: &Gateway) -> Vec<ObjectKey> {
+    let namespace = gateway.metadata.namespace.as_deref().unwrap_or_default();
+    let mut names = Vec::from_iter(
+        requester::listeners(gateway)
+            .into_iter()
+            .map(|(name, _)| name),
+    );
+    if names.is_empty() && wants_acme(&gateway.metadata) {
+        names.push(String::new());
+    }
+    names
+        .iter()
+        .map(|name| ObjectKey::new(namespace, name))
+        .collect()
+}
+
+/// Runs until `shutdown`. Without an issuer, it only reports the objects that ask for certificates.
 #[inline(never)]
 pub fn run(
     client: Client,
@@ -81,6 +102,27 @@ pub fn run(
                     .collect()
             })
             .start(shutdown.clone());
+        let gateways = Informer::builder(Api::<Gateway>::all(without_managed_fields(&client)))
+            .optional()
+            .index(BY_SECRET, |gateway| {
+                secrets_of_gateway(gateway)
+                    .iter()
+                    .map(ObjectKey::to_string)
+                    .collect()
+            })
+            .start(shutdown.clone());
+        let changed = queue.clone();
+        gateways.on_change(move |delta| {
+            // The status changes with every route.
+            let input =
+                |one: &Arc<Gateway>| (one.metadata.generation, one.metadata.annotations.clone());
+            if delta.old.map(input) != delta.new.map(input) {
+                let versions = delta.old.into_iter().chain(delta.new);
+                versions
+                    .flat_map(|one| secrets_of_gateway(one))
+                    .for_each(|key| changed.add(key));
+            }
+        });
         let selection = Selection::labels(MANAGED);
         let secrets: Informer<PartialObjectMeta<Secret>> =
             Informer::start(without_managed_fields(&client), selection, shutdown.clone());
@@ -106,7 +148,7 @@ pub fn run(
                 changed.add(key);
             }
         });
-        if !ingresses.synced().await {
+        if !(ingresses.synced().await && gateways.synced().await) {
             return;
         }
         let controller = Arc::new(Controller {
@@ -115,6 +157,7 @@ pub fn run(
             client,
             issuer,
             ingresses,
+            gateways,
             suggestions: Suggestions::default(),
             statuses: metrics::export(),
             account: tokio::sync::Mutex::default(),
@@ -133,26 +176,39 @@ impl Controller {
         let (solvers, ingresses): (Vec<_>, Vec<_>) = concerned
             .into_iter()
             .partition(|one| solver::secret_of(one).is_some());
-        if ingresses.is_empty() {
+        let gateways = self.gateways.by_index(BY_SECRET, &key.to_string());
+        let requesters = ingresses
+            .iter()
+            .map(|one| Requester::ingress(one, &key.name));
+        let requesters = Vec::from_iter(
+            requesters.chain(
+                gateways
+                    .iter()
+                    .map(|one| Requester::gateway(one, &key.name)),
+            ),
+        );
+        if requesters.is_empty() {
             self.statuses.lock().remove(key);
             self.suggestions.forget(key);
             self.store.forget(key);
         }
         let stored = self.store.load(key).await;
-        let stored = stored.inspect_err(|error| self.store_failed(key, &ingresses, error))?;
+        let stored = stored.inspect_err(|error| self.store_failed(key, &requesters, error))?;
         self.delete_solvers(key, &solvers, &stored.record).await?;
-        let why = match (&self.issuer, ingresses.first()) {
+        let why = match (&self.issuer, requesters.first()) {
             (_, None) => {
                 self.store.delete(key, &stored).await?;
                 return Ok(Next::Done);
             }
             (None, _) => "the servers run without --acme-directory",
-            _ if key.name.is_empty() => "spec.tls needs entries with hosts and a secretName",
+            _ if key.name.is_empty() => {
+                "spec.tls needs entries with hosts and a secretName, or a Gateway an HTTPS listener with a Secret in its namespace"
+            }
             (Some(issuer), Some(owner)) => {
-                return Box::pin(self.maintain(issuer, key, owner, &ingresses, stored)).await;
+                return Box::pin(self.maintain(issuer, key, owner, &requesters, stored)).await;
             }
         };
-        self.warn(key, &ingresses, why);
+        self.warn(key, &requesters, why);
         Ok(Next::Done)
     }
 
@@ -183,12 +239,15 @@ impl Controller {
         &self,
         issuer: &Issuer,
         key: &ObjectKey,
-        owner: &Ingress,
-        ingresses: &[Arc<Ingress>],
+        owner: &Requester,
+        requesters: &[Requester],
         mut stored: Stored,
     ) -> anyhow::Result<Next> {
         let directory = &issuer.directory;
-        let hosts = plan::hosts(ingresses.iter().map(|one| &**one), &key.name);
+        let hosts = requesters
+            .iter()
+            .flat_map(|one| one.hosts.clone())
+            .collect();
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &key.namespace);
         let secret = secrets.get_opt(&key.name).await?;
         let chain = secret.as_ref().and_then(plan::chain);
@@ -226,7 +285,7 @@ impl Controller {
             }
             Plan::Reject(why) => {
                 self.set_failed_at(key, Some(now));
-                self.warn(key, ingresses, &why);
+                self.warn(key, requesters, &why);
                 return Ok(Next::After(RECHECK_REJECTED));
             }
             Plan::Keep(_) | Plan::Renew => fingerprint,
@@ -250,17 +309,17 @@ impl Controller {
             session: Session::new(issuer),
             key,
             secret: secret.as_ref(),
-            owner,
+            owner: &owner.object,
             replaces: suggestion.map(|one| one.id).filter(|_| is_renewal),
         };
-        Box::pin(self.attempt(&attempt, ingresses, stored)).await
+        Box::pin(self.attempt(&attempt, requesters, stored)).await
     }
 
     /// Runs an attempt, and stores and reports its result.
     async fn attempt(
         &self,
         attempt: &Attempt<'_>,
-        ingresses: &[Arc<Ingress>],
+        requesters: &[Requester],
         mut stored: Stored,
     ) -> anyhow::Result<Next> {
         let key = attempt.key;
@@ -271,7 +330,7 @@ impl Controller {
                     "The Secret {:?} has a new certificate for {names}",
                     &*key.name
                 );
-                self.report(ingresses, EventType::Normal, "CertificateIssued", &message);
+                self.report(requesters, EventType::Normal, "CertificateIssued", &message);
                 // The change of the Secret queues the key again.
                 self.store.delete(key, &stored).await?;
                 return Ok(Next::After(RECHECK_MAX));
@@ -292,7 +351,7 @@ impl Controller {
             );
             tracing::warn!(secret = %key, error = why, "cannot obtain a certificate");
             self.set_failed_at(key, stored.record.failed_at);
-            self.warn(key, ingresses, &why);
+            self.warn(key, requesters, &why);
         }
         saved?;
         Ok(Next::After(delay.min(RECHECK_MAX)))
@@ -304,28 +363,33 @@ impl Controller {
         }
     }
 
-    fn store_failed(&self, key: &ObjectKey, ingresses: &[Arc<Ingress>], error: &kube::Error) {
+    fn store_failed(&self, key: &ObjectKey, requesters: &[Requester], error: &kube::Error) {
         // Other errors, such as those during a leader change, pass without the user's action.
         let status = euston_client::errors::status(error);
         if status.is_some_and(|status| matches!(status.code, 400 | 403 | 422)) {
             self.set_failed_at(key, Some(SystemTime::now()));
             let why = format!("cannot store the order: {}", store::message(error));
-            self.warn(key, ingresses, &why);
+            self.warn(key, requesters, &why);
         }
     }
 
-    fn warn(&self, key: &ObjectKey, ingresses: &[Arc<Ingress>], why: &str) {
+    fn warn(&self, key: &ObjectKey, requesters: &[Requester], why: &str) {
         let message = format!(
             "Cannot obtain a certificate for the Secret {:?}: {why}",
             &*key.name
         );
-        self.report(ingresses, EventType::Warning, "CertificateFailed", &message);
+        self.report(
+            requesters,
+            EventType::Warning,
+            "CertificateFailed",
+            &message,
+        );
     }
 
-    fn report(&self, ingresses: &[Arc<Ingress>], kind: EventType, reason: &str, message: &str) {
-        for ingress in ingresses {
+    fn report(&self, requesters: &[Requester], kind: EventType, reason: &str, message: &str) {
+        for requester in requesters {
             self.events
-                .event(&reference(&**ingress), kind, reason, message.to_owned());
+                .event(&requester.object, kind, reason, message.to_owned());
         }
     }
 }

@@ -20,6 +20,7 @@ mod order;
 mod plan;
 mod record;
 mod renewal;
+mod requester;
 mod session;
 mod solver;
 mod store;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use euston_api::ingress::TLS_ACME;
+use euston_gateway::ingress::wants_acme;
 use euston_tls::Certificate;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::networking::v1::{Ingress, IngressTLS};
@@ -14,9 +14,6 @@ pub(crate) const MANAGED: &str = "euston.dev/acme";
 pub(crate) const DIRECTORY: &str = "euston.dev/acme-directory";
 /// Annotation on them: the time of the last renewal.
 pub(crate) const RENEWED: &str = "euston.dev/acme-renewed";
-/// Charts request a certificate from cert-manager with these.
-const CERT_MANAGER_ISSUERS: [&str; 2] =
-    ["cert-manager.io/cluster-issuer", "cert-manager.io/issuer"];
 /// Annotation on the Secrets that cert-manager wrote.
 const CERT_MANAGER_SECRET: &str = "cert-manager.io/certificate-name";
 
@@ -24,19 +21,9 @@ const CERT_MANAGER_SECRET: &str = "cert-manager.io/certificate-name";
 /// certificate at once would cause an order after each order.
 const EARLY_RENEWAL_INTERVAL: Duration = Duration::from_secs(86_400);
 
-/// Whether an Ingress asks for certificates.
-pub(crate) fn is_opted_in(ingress: &Ingress) -> bool {
-    ingress.metadata.annotations.as_ref().is_some_and(|all| {
-        all.get(TLS_ACME).is_some_and(|value| value == "true")
-            || CERT_MANAGER_ISSUERS
-                .iter()
-                .any(|name| all.contains_key(*name))
-    })
-}
-
 /// The entries of `spec.tls` for which an Ingress asks for certificates.
 pub(crate) fn requests(ingress: &Ingress) -> impl Iterator<Item = &IngressTLS> {
-    let is_wanted = is_opted_in(ingress) && ingress.metadata.deletion_timestamp.is_none();
+    let is_wanted = wants_acme(&ingress.metadata) && ingress.metadata.deletion_timestamp.is_none();
     let spec = ingress.spec.iter().filter(move |_| is_wanted);
     spec.flat_map(|spec| spec.tls.iter().flatten())
 }
@@ -79,7 +66,9 @@ pub(crate) fn plan(
     now: SystemTime,
 ) -> Plan {
     if hosts.is_empty() {
-        return Plan::Reject("its entry in spec.tls lists no hosts".to_owned());
+        return Plan::Reject(
+            "its entry in spec.tls lists no hosts, or its listener has no hostname".to_owned(),
+        );
     }
     if let Some(host) = hosts.iter().find(|host| host.starts_with('*')) {
         return Plan::Reject(format!(
@@ -143,6 +132,7 @@ pub(crate) fn renewal_time(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use euston_api::ingress::TLS_ACME;
     use k8s_openapi::ByteString;
     use serde_json::{Value, json};
 

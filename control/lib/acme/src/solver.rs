@@ -1,6 +1,7 @@
 //! The temporary Ingress whose paths are the challenges of one order. Gateways respond with the name of the backend.
 
 use euston_api::ingress::{ACME_CHALLENGE_GROUP, ACME_CHALLENGE_KIND, CLASS};
+use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::networking::v1::Ingress;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -27,7 +28,7 @@ pub(crate) fn name(secret: &str, order_url: &str) -> String {
 
 /// The solver for `secret`. It is deleted with `owner` at the latest.
 pub(crate) fn ingress(
-    owner: &Ingress,
+    owner: &ObjectReference,
     secret: &str,
     order_url: &str,
     challenges: &[Challenge],
@@ -44,12 +45,11 @@ pub(crate) fn ingress(
             "backend": {"resource": resource},
         }]}})
     };
-    let meta = &owner.metadata;
     serde_json::from_value(json!({
         "metadata": {
             "name": name(secret, order_url),
             "annotations": {SOLVER_FOR: secret},
-            "ownerReferences": [{"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "name": meta.name, "uid": meta.uid}],
+            "ownerReferences": [{"apiVersion": owner.api_version, "kind": owner.kind, "name": owner.name, "uid": owner.uid}],
         },
         "spec": {"ingressClassName": CLASS, "rules": challenges.iter().map(rule).collect::<Value>()},
     }))

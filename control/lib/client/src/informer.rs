@@ -98,6 +98,7 @@ pub struct InformerBuilder<K> {
     selection: Selection,
     indexes: Vec<(&'static str, IndexFn<K>)>,
     by_labels: bool,
+    is_optional: bool,
     decode: Decode<K>,
     trim: fn(&mut K),
 }
@@ -132,6 +133,14 @@ where
         self
     }
 
+    /// For a kind whose definition may come later. Until a server lists it for this client, it has no objects.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn optional(mut self) -> Self {
+        self.is_optional = true;
+        self
+    }
+
     /// Replaces the decoder. A type that is converted from a built-in kind can then use that kind's shared decoder in
     /// [`euston_json`].
     #[must_use]
@@ -163,7 +172,9 @@ where
             listed: Vec::new(),
         });
         let Selection { labels, fields } = self.selection;
-        Reflector::new(self.kind, self.collection, labels, fields, writer).spawn(shutdown);
+        let mut reflector = Reflector::new(self.kind, self.collection, labels, fields, writer);
+        reflector.is_optional = self.is_optional;
+        reflector.spawn(shutdown);
         Informer { inner }
     }
 }
@@ -198,6 +209,7 @@ where
             selection: Selection::all(),
             indexes: Vec::new(),
             by_labels: false,
+            is_optional: false,
             decode: euston_json::from_str,
             trim: |_| {},
         }

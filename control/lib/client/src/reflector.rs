@@ -89,6 +89,9 @@ pub(crate) struct Reflector {
     backoff: Backoff,
     /// Where the next watch starts; `None` if a list is needed first.
     resource_version: Option<String>,
+    /// See [`InformerBuilder::optional`](crate::InformerBuilder::optional).
+    pub(crate) is_optional: bool,
+    has_listed: bool,
 }
 
 impl Reflector {
@@ -107,6 +110,8 @@ impl Reflector {
             cache,
             backoff: Backoff::new(RETRY_FIRST, RETRY_MOST),
             resource_version: None,
+            is_optional: false,
+            has_listed: false,
         }
     }
 
@@ -136,8 +141,15 @@ impl Reflector {
             {
                 self.backoff.reset();
             }
+            let is_absent = self.is_optional
+                && matches!(&error, Error::Request(kube::Error::Api(status)) if matches!(status.code, 403 | 404));
+            // Once a server has listed the kind, another's refusal is no reason to forget its objects.
+            if is_absent && !std::mem::replace(&mut self.has_listed, true) {
+                self.cache.start_list();
+                self.cache.finish_list();
+            }
             let delay = self.backoff.next_delay();
-            if delay > Duration::from_secs(1) {
+            if delay > Duration::from_secs(1) && !is_absent {
                 warn!(kind = self.kind, %error, ?delay, "cannot list or watch; trying again");
             } else {
                 debug!(kind = self.kind, %error, ?delay, "list or watch interrupted; trying again");
@@ -165,6 +177,7 @@ impl Reflector {
             if params.continue_token.is_none() {
                 self.advance(page.metadata.resource_version)?;
                 self.cache.finish_list();
+                self.has_listed = true;
                 return Ok(());
             }
         }

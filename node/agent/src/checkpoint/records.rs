@@ -81,6 +81,11 @@ impl Sources {
         sources.track(Kind::NetworkPolicy, &all.policies, |_, _| false);
         sources.track(Kind::IngressClass, &all.classes, |_, _| false);
         sources.track(Kind::Ingress, &all.ingresses, |_, _| false);
+        sources.track(Kind::GatewayClass, &all.gateway_classes, |_, _| false);
+        sources.track(Kind::Gateway, &all.gateways, |_, _| false);
+        sources.track(Kind::ReferenceGrant, &all.grants, |_, _| false);
+        sources.track(Kind::HttpRoute, &all.http_routes, |_, _| false);
+        sources.track(Kind::GrpcRoute, &all.grpc_routes, |_, _| false);
         let (checkpoint, table) = (sources.queue.clone(), sources.table.clone());
         all.slices.on_change(move |delta| {
             let service = delta.latest().and_then(|slice| {
@@ -127,6 +132,11 @@ impl Sources {
             keys(Kind::NetworkPolicy, &all.policies),
             keys(Kind::IngressClass, &all.classes),
             keys(Kind::Ingress, &all.ingresses),
+            keys(Kind::GatewayClass, &all.gateway_classes),
+            keys(Kind::Gateway, &all.gateways),
+            keys(Kind::ReferenceGrant, &all.grants),
+            keys(Kind::HttpRoute, &all.http_routes),
+            keys(Kind::GrpcRoute, &all.grpc_routes),
             configs.collect(),
             standbys.collect(),
         ]
@@ -153,6 +163,11 @@ impl Sources {
             Kind::NetworkPolicy => json(&*all.policies.get_key(key)?),
             Kind::IngressClass => json(&*all.classes.get_key(key)?),
             Kind::Ingress => json(&*all.ingresses.get_key(key)?),
+            Kind::GatewayClass => json(&*all.gateway_classes.get_key(key)?),
+            Kind::Gateway => json(&*all.gateways.get_key(key)?),
+            Kind::ReferenceGrant => json(&*all.grants.get_key(key)?),
+            Kind::HttpRoute => json(&*all.http_routes.get_key(key)?),
+            Kind::GrpcRoute => json(&*all.grpc_routes.get_key(key)?),
             Kind::ConfigMap => self.config(ConfigKind::ConfigMap, key),
             Kind::Secret => self.config(ConfigKind::Secret, key),
             Kind::Standby => {
@@ -198,7 +213,7 @@ impl Sources {
         json(&entries)
     }
 
-    /// Drops the ConfigMaps and Secrets that no pod, warm standby or Ingress uses.
+    /// Drops the ConfigMaps and Secrets that no pod, warm standby or route uses.
     pub(super) fn prune_configs(&self) {
         let configs = &self.configs;
         let known = configs.known.keys().into_iter();

@@ -119,6 +119,11 @@ fn apply(task: &Checkpointer, body: &[u8]) -> io::Result<Vec<Standby>> {
     let slices = objects(latest, Kind::EndpointSlice)?;
     let classes = objects(latest, Kind::IngressClass)?;
     let ingresses = objects(latest, Kind::Ingress)?;
+    let gateway_classes = objects(latest, Kind::GatewayClass)?;
+    let gateways = objects(latest, Kind::Gateway)?;
+    let grants = objects(latest, Kind::ReferenceGrant)?;
+    let http_routes = objects(latest, Kind::HttpRoute)?;
+    let grpc_routes = objects(latest, Kind::GrpcRoute)?;
     let mut pods = objects::<BoundPod>(latest, Kind::Pod)?;
     let standbys = keyed::<BoundPod>(latest, Kind::Standby)?;
 
@@ -133,6 +138,11 @@ fn apply(task: &Checkpointer, body: &[u8]) -> io::Result<Vec<Standby>> {
     informers.slices.restore(slices);
     informers.classes.restore(classes);
     informers.ingresses.restore(ingresses);
+    informers.gateway_classes.restore(gateway_classes);
+    informers.gateways.restore(gateways);
+    informers.grants.restore(grants);
+    informers.http_routes.restore(http_routes);
+    informers.grpc_routes.restore(grpc_routes);
 
     let taken: AHashSet<IpAddr> = pods.iter().filter_map(address).collect();
     let saved = pods.len();

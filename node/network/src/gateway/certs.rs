@@ -1,7 +1,8 @@
 //! Certificates from Secrets, chosen by the name that a client asks for (SNI).
 
-use arc_swap::ArcSwapOption;
+use arc_swap::ArcSwap;
 use euston_api::gateway::{Precedence, Reservations, wildcard_of};
+use euston_tls::Certificate;
 use parking_lot::RwLock;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -9,7 +10,9 @@ use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 /// Why a Secret cannot be served.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -25,20 +28,54 @@ pub enum BadCertificate {
     Mismatch(String),
 }
 
-/// The certificate of one Secret, which all its hosts share.
+/// A certificate, and when it is valid.
+#[derive(Debug)]
+struct Dated {
+    key: Arc<CertifiedKey>,
+    validity: Option<Range<SystemTime>>,
+}
+
+impl Dated {
+    fn is_valid(&self) -> bool {
+        self.validity
+            .as_ref()
+            .is_none_or(|dates| dates.contains(&SystemTime::now()))
+    }
+}
+
+/// The certificates of one Secret, which all its hosts share: the latest usable one, and the valid one before it.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default)]
-pub struct CertificateSlot(Arc<ArcSwapOption<CertifiedKey>>);
+pub struct CertificateSlot(Arc<ArcSwap<Vec<Arc<Dated>>>>);
 
 impl CertificateSlot {
-    /// Replaces the chain and the key, in PEM.
+    /// Takes a new chain and key, in PEM. A valid certificate stays until another valid one replaces it.
     ///
     /// # Errors
-    /// They cannot be used. The slot is then empty.
+    /// They cannot be used.
     pub fn set(&self, pem: Option<(&[u8], &[u8])>) -> Result<(), BadCertificate> {
-        let read = pem.map(|(chain, key)| read(chain, key)).transpose();
-        self.0.store(read.clone().unwrap_or_default());
-        read.map(drop)
+        let Some((chain, key)) = pem else {
+            return Ok(());
+        };
+        let key = read(chain, key)?;
+        // Clients decide about a chain whose dates cannot be read.
+        let dates = Certificate::parse(&String::from_utf8_lossy(chain)).ok();
+        let validity = dates.map(|leaf| leaf.not_before..leaf.not_after);
+        let new = Arc::new(Dated { key, validity });
+        let kept = self.valid().filter(|_| !new.is_valid());
+        self.0
+            .store(Arc::new([new].into_iter().chain(kept).collect()));
+        Ok(())
+    }
+
+    fn valid(&self) -> Option<Arc<Dated>> {
+        self.0.load().iter().find(|one| one.is_valid()).cloned()
+    }
+
+    fn get(&self, must_be_valid: bool) -> Option<Arc<CertifiedKey>> {
+        let all = self.0.load();
+        let found = all.iter().find(|one| !must_be_valid || one.is_valid());
+        found.map(|one| one.key.clone())
     }
 }
 
@@ -55,13 +92,13 @@ struct Claims {
 
 impl Claims {
     /// The first usable certificate from the namespace of `ingress`.
-    fn certificate(&self, ingress: &Precedence) -> Option<Arc<CertifiedKey>> {
+    fn certificate(&self, ingress: &Precedence, must_be_valid: bool) -> Option<Arc<CertifiedKey>> {
         let from = self
             .slots
             .range((ingress.namespace.clone(), Arc::default())..);
         let own = from.take_while(|((namespace, _), _)| *namespace == ingress.namespace);
         own.flat_map(|(_, slots)| slots)
-            .find_map(|slot| slot.0.load_full())
+            .find_map(|slot| slot.get(must_be_valid))
     }
 }
 
@@ -95,7 +132,20 @@ impl Table {
         }
     }
 
-    fn find(&self, name: &str) -> Option<Arc<CertifiedKey>> {
+    /// A copy of the valid certificate that an object provides for a host.
+    fn provided(&self, by: &Arc<Precedence>, host: &str) -> Option<CertificateSlot> {
+        let slots = self
+            .hosts
+            .get(host)?
+            .slots
+            .get(&(by.namespace.clone(), by.clone()))?;
+        let valid = slots.iter().find_map(CertificateSlot::valid)?;
+        Some(CertificateSlot(Arc::new(ArcSwap::from_pointee(vec![
+            valid,
+        ]))))
+    }
+
+    fn find(&self, name: &str, must_be_valid: bool) -> Option<Arc<CertifiedKey>> {
         let exact = self.hosts.get(name);
         let wildcard = wildcard_of(name).and_then(|name| self.hosts.get(&name));
         let allowed = |one: &&Arc<Precedence>| self.reservations.allows(name, &one.namespace);
@@ -105,13 +155,23 @@ impl Table {
         let of_owner = owners.into_iter().flatten().find_map(|owner| {
             [exact, wildcard]
                 .into_iter()
-                .find_map(|claims| claims?.certificate(owner))
+                .find_map(|claims| claims?.certificate(owner, must_be_valid))
         });
-        of_owner.or_else(|| wildcard?.certificate(wildcard?.providers.iter().find(allowed)?))
+        // A listener's wildcard has any depth, and one without a host name is for all.
+        let parents = name
+            .match_indices('.')
+            .map(|(at, _)| format!("*{}", &name[at..]));
+        of_owner.or_else(|| {
+            parents.chain([String::new()]).find_map(|wider| {
+                let claims = self.hosts.get(&wider)?;
+                claims.certificate(claims.providers.iter().find(allowed)?, must_be_valid)
+            })
+        })
     }
 }
 
 /// The certificates of all hosts. A host gets the certificate of the namespace that owns it, or else a wildcard certificate.
+/// A valid certificate comes before any that is not.
 pub struct Certificates {
     table: RwLock<Table>,
     /// For hosts without a certificate, and for clients without SNI.
@@ -157,6 +217,19 @@ impl Certificates {
         })
     }
 
+    /// An empty set with the same fallback and reservations, for another socket.
+    #[doc(hidden)]
+    pub fn sibling(&self) -> Self {
+        let reservations = self.table.read().reservations.clone();
+        Self {
+            table: RwLock::new(Table {
+                reservations,
+                ..Table::default()
+            }),
+            fallback: self.fallback.clone(),
+        }
+    }
+
     /// Replaces the certificates of an Ingress: hosts, chain and key in PEM. Invalid pairs are
     /// skipped and returned as errors. For a TLS entry without hosts, the caller passes the hosts
     /// of the Ingress's rules.
@@ -192,11 +265,21 @@ impl Certificates {
         &self,
         ingress: Precedence,
         hosts: BTreeSet<&str>,
-        slots: Vec<(&str, CertificateSlot)>,
+        mut slots: Vec<(&str, CertificateSlot)>,
     ) {
         let key = (ingress.namespace.clone(), ingress.name.clone());
         let (ingress, mut named) = (Arc::new(ingress), Vec::new());
         let mut table = self.table.write();
+        // A host whose Secret is exchanged keeps its certificate until the new Secret has a valid one.
+        let waiting = slots.iter().filter(|(_, slot)| slot.valid().is_none());
+        let waiting = BTreeSet::from_iter(waiting.map(|(host, _)| *host));
+        let kept = |host| {
+            Some((
+                host,
+                table.provided(&ingress, &str::to_ascii_lowercase(host))?,
+            ))
+        };
+        slots.extend(waiting.into_iter().filter_map(kept));
         table.remove(&key);
         let owned = hosts.into_iter().map(|host| (host, None));
         for (host, slot) in owned.chain(slots.into_iter().map(|(host, slot)| (host, Some(slot)))) {
@@ -227,7 +310,8 @@ impl Certificates {
     /// The certificate for a name.
     pub(super) fn find(&self, name: Option<&str>) -> Arc<CertifiedKey> {
         let name = name.map(|name| name.trim_end_matches('.').to_ascii_lowercase());
-        let found = name.and_then(|name| self.table.read().find(&name));
+        let (name, table) = (name.unwrap_or_default(), self.table.read());
+        let found = table.find(&name, true).or_else(|| table.find(&name, false));
         found.unwrap_or_else(|| self.fallback.clone())
     }
 }

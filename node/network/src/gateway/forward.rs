@@ -1,7 +1,11 @@
 //! Forwards requests from clients to pods: validation, headers and protocol upgrades.
 
-use super::ingress::{Backend, Route};
-use super::routes::Routes;
+use super::client::Client;
+use super::entry::{Asked, Entry};
+use super::guard::refuse_source;
+use super::ingress::port_ref;
+use super::pipeline::{Pipeline, Resources};
+use super::routes::{Found, Routes};
 use crate::body::{Body, empty, full, plain, shed};
 use crate::extensions::Admitted;
 use crate::identify;
@@ -9,60 +13,33 @@ use crate::message::{self, ClientTls};
 use crate::podnet::PodNet;
 use crate::server::{Slot, boxed, closing, failure, is_last, with_read_timeout};
 use crate::table::{Service, Use};
+use euston_gateway::model::{Socket, Target};
+use euston_gateway::policy::HttpsOnly;
 use euston_shares::Tenant;
 use http::uri::{Authority, PathAndQuery};
-use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http::{Version, header, request};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
-
-/// Headers that identify the client to a pod. Values that the client sent are not trusted.
-static FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-static HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-static PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
-static PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
-static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
-/// Headers that are added to a request.
-const ADDED: usize = 6;
-
-/// A client's address, and its forms for headers.
-pub(super) struct Client {
-    ip: IpAddr,
-    text: HeaderValue,
-    /// The node identifier of RFC 7239.
-    node: Box<str>,
-}
-
-impl Client {
-    /// Never returns `None`, because addresses are visible ASCII.
-    pub(super) fn new(ip: IpAddr) -> Option<Self> {
-        let text = ip.to_string();
-        let node = match ip {
-            IpAddr::V4(_) => text.clone(),
-            IpAddr::V6(_) => format!("\"[{text}]\""),
-        };
-        Some(Self {
-            ip,
-            text: HeaderValue::try_from(text).ok()?,
-            node: node.into(),
-        })
-    }
-}
 
 /// What all requests of a connection have in common.
 pub(super) struct Connection {
     pub(super) net: Arc<PodNet>,
     pub(super) routes: Arc<Routes>,
-    pub(super) client: Client,
+    pub(super) resources: Arc<Resources>,
+    /// The other end, or the client that the PROXY protocol names.
+    pub(super) peer: Client,
+    /// Whether the peer's headers may name a client, if it is trusted.
+    pub(super) may_forward: bool,
     /// Where it was accepted.
     pub(super) local: SocketAddr,
-    pub(super) tls: bool,
-    /// The HTTPS port, for redirects.
-    pub(super) tls_port: Option<u16>,
-    /// Cancelled when the gateway closes.
+    pub(super) socket: Socket,
+    /// The node's standard ports for HTTP and HTTPS, for redirects.
+    pub(super) ports: [Option<u16>; 2],
+    /// Cancelled when the socket closes.
     pub(super) close: CancellationToken,
     /// Counts the connection against the limits while it is in use, including after an upgrade.
     pub(super) slot: Arc<Slot>,
@@ -87,11 +64,12 @@ impl Connection {
     /// The Service of the path `/` of the request's host.
     fn root_service(&self, request: &Request<Incoming>) -> Option<Arc<Service>> {
         let authority = Authority::try_from(request.headers().get(header::HOST)?.as_bytes());
-        let route = self.routes.find(authority.ok()?.host(), "/")?;
-        let Backend::Service(name, _) = &route.backend else {
+        let entry = self.routes.get(authority.ok()?.host(), "/").entry?;
+        let Target::Service(to) = &entry.rule.action.backends.first()?.target else {
             return None;
         };
-        self.net.table().by_name(&route.namespace, name)
+        let service = self.net.table().by_name(&to.namespace, &to.name);
+        service.filter(|_| self.socket.is_standard())
     }
 
     async fn pass_on(&self, mut request: Request<Incoming>) -> Response<Body> {
@@ -114,102 +92,158 @@ impl Connection {
             response.headers_mut().insert(header::RETRY_AFTER, retry);
             return response;
         }
-        let path = head.uri.path();
-        let found = self.routes.find(authority.host(), path);
-        if let Some(route) = &found
-            && route.force_tls
-            && !self.tls
-            && let Some(response) = self.to_tls(&authority, &head.uri)
-        {
-            return response;
-        }
-        if let Some(path) = self.routes.resolved_path(authority.host(), head.uri.path()) {
-            match with_path(&head.uri, path) {
-                Some(uri) => head.uri = uri,
-                None => return plain(StatusCode::BAD_REQUEST, "the path is invalid"),
-            }
-        }
-        if let Err(why) = self.prepare(&mut head, &authority) {
-            return closing(plain(StatusCode::BAD_REQUEST, why));
-        }
+        let is_trusted = |address| self.routes.is_trusted(address);
+        let is_proxy = self.may_forward && is_trusted(self.peer.ip);
+        let forwarded = is_proxy
+            .then(|| self.peer.behind(&head.headers, is_trusted))
+            .flatten();
+        let client = forwarded.as_ref().unwrap_or(&self.peer);
+        let found = match self.route(client, &authority, &mut head) {
+            Ok(found) => found,
+            Err(why) => return closing(plain(StatusCode::BAD_REQUEST, why)),
+        };
         if let Some(protocol) = &upgrade {
             let headers = &mut head.headers;
             headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
             headers.insert(header::UPGRADE, protocol.clone());
         }
-        let body = with_read_timeout(boxed(body));
-        let request = Request::from_parts(head, body);
-        let response = match self.send(found, request).await {
-            Ok(response) => response,
-            Err(response) => return response,
+        let (body, activity) = with_read_timeout(boxed(body));
+        let is_alone = found.restricted.is_empty() && found.canary.is_none();
+        let response = match found.entry.as_deref() {
+            Some(entry) if entry.is_plain && is_alone => {
+                if let Some(response) = self.to_tls(client, &found, (&authority, &head.uri)) {
+                    return response;
+                }
+                let (target, request) = (
+                    &entry.rule.action.backends[0].target,
+                    Request::from_parts(head, body),
+                );
+                self.send(client, entry, target, request).await
+            }
+            Some(entry) => {
+                let (authority, found) = (&authority, &found);
+                let pipeline = Pipeline {
+                    connection: self,
+                    client,
+                    authority,
+                    found,
+                    entry,
+                };
+                Box::pin(pipeline.run(head, body)).await
+            }
+            None => Box::pin(self.unmatched(client, &found, Request::from_parts(head, body))).await,
         };
-        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return self.switch(response, later);
+        match response.status() {
+            StatusCode::SWITCHING_PROTOCOLS => self.switch(response, later),
+            _ => activity.follow(response),
         }
-        message::normalize_response(response)
     }
 
-    #[allow(clippy::result_large_err)] // the error is the response
-    async fn send(
+    /// Routes a request, and prepares it for a pod: an absolute URI, no hop-by-hop headers, and the client's identity.
+    fn route(
         &self,
-        route: Option<Route>,
+        client: &Client,
+        authority: &Authority,
+        head: &mut request::Parts,
+    ) -> Result<Found, &'static str> {
+        // First, so that a client cannot remove the fields below by naming them in `Connection`, and that rules match only
+        // the headers that a pod would get.
+        message::normalize_request(head, authority.clone())?;
+        client.identify(&mut head.headers, authority)?;
+        if client.tls {
+            head.extensions.insert(ClientTls);
+        }
+        let target = (head.uri.path(), head.uri.query());
+        let asked = Asked::new(authority.host(), target, &head.method, &head.headers);
+        let mut found = self.routes.route(self.socket, client.tls, &asked);
+        if asked.is_too_costly() {
+            return Err(
+                "matching the request needs too many regular expressions, or too long a text",
+            );
+        }
+        if let Some(path) = found.resolved.take() {
+            head.uri = with_path(&head.uri, path).ok_or("the path is invalid")?;
+        }
+        Ok(found)
+    }
+
+    /// Sends a request to a backend of its rule.
+    pub(super) async fn send(
+        &self,
+        client: &Client,
+        entry: &Entry,
+        target: &Target,
         request: Request<Body>,
-    ) -> Result<Response<Body>, Response<Body>> {
-        let sent = match route {
-            Some(Route {
-                backend: Backend::Service(service, port),
-                namespace,
-                ..
-            }) => {
-                self.count_for(Tenant::application(namespace.clone(), service.clone()))?;
-                let to = (&*namespace, &*service, &port);
-                self.net.send_ingress(to, self.client.ip, request).await
-            }
-            Some(Route {
-                backend: Backend::AcmeChallenge(key_authorization),
-                ..
-            }) => {
-                let mut response = plain(StatusCode::OK, "");
-                *response.body_mut() = full(key_authorization.to_string());
-                Ok(response)
-            }
-            Some(Route {
-                backend: Backend::Restricted(key),
-                ..
-            }) => {
-                let why = format!("the gateway cannot enforce the Ingress's annotation {key}");
-                return Err(plain(StatusCode::FORBIDDEN, &why));
-            }
-            Some(Route { ingress, .. }) => {
-                let why = format!("the backend of the Ingress {ingress} is not a Service");
-                return Err(plain(StatusCode::SERVICE_UNAVAILABLE, &why));
-            }
-            // A LoadBalancer Service may have the gateway's port, either the actual or the standard
-            // one.
-            None => {
-                let host = request.uri().host().unwrap_or_default();
-                let usual = if self.tls { 443 } else { 80 };
-                let table = self.net.table();
-                let at = |port| SocketAddr::new(self.local.ip().to_canonical(), port);
-                let mut ports = [self.local.port(), usual].into_iter().map(at);
-                let Some((at, service)) = ports
-                    .find_map(|at| Some((at, table.at(at, Use::Connections)?.0)))
-                    .filter(|(_, service)| self.routes.allows(host, &service.def.namespace))
-                else {
-                    let why = "no Ingress has this host and path";
-                    return Err(plain(StatusCode::NOT_FOUND, why));
-                };
-                self.count_for(service.tenant())?;
-                self.net.send_node_port(at, self.client.ip, request).await
+    ) -> Response<Body> {
+        let invalid = |why: &str| match entry.is_ingress() {
+            true => plain(StatusCode::SERVICE_UNAVAILABLE, why),
+            false => plain(StatusCode::INTERNAL_SERVER_ERROR, why),
+        };
+        let to = match target {
+            Target::Service(to) => to,
+            Target::Invalid(why) => return invalid(why),
+            Target::AcmeChallenge(key_authorization) => {
+                return plain(StatusCode::OK, "").map(|_| full(key_authorization.to_string()));
             }
         };
-        sent.map_err(|error| failure(&error))
+        if let Err(response) = self.count_for(
+            Tenant::application(to.namespace.clone(), to.name.clone()),
+            client,
+        ) {
+            return response;
+        }
+        let port = port_ref(&to.port);
+        match self
+            .net
+            .send_ingress((&to.namespace, &to.name, &port), client.ip, request)
+            .await
+        {
+            Ok(response) => from_backend(response),
+            Err(_)
+                if !entry.is_ingress()
+                    && self.net.table().by_name(&to.namespace, &to.name).is_none() =>
+            {
+                invalid("the route's Service does not exist")
+            }
+            Err(error) => failure(&error),
+        }
+    }
+
+    /// A LoadBalancer Service may have the gateway's port, either the actual or the standard one.
+    async fn unmatched(
+        &self,
+        client: &Client,
+        found: &Found,
+        request: Request<Body>,
+    ) -> Response<Body> {
+        if let Some(entry) = found.restricted.first() {
+            let refusal = refuse_source(entry.origin(), client.ip);
+            return refusal
+                .unwrap_or_else(|| plain(StatusCode::FORBIDDEN, "the path is ambiguous"));
+        }
+        let (host, table) = (request.uri().host().unwrap_or_default(), self.net.table());
+        let at = |port| SocketAddr::new(self.local.ip().to_canonical(), port);
+        let ports = [self.local.port(), self.socket.port].into_iter().map(at);
+        let Some((at, service)) = (ports.filter(|_| self.socket.is_standard()))
+            .find_map(|at| Some((at, table.at(at, Use::Connections)?.0)))
+            .filter(|(_, service)| self.routes.allows(host, &service.def.namespace))
+        else {
+            return plain(
+                StatusCode::NOT_FOUND,
+                "no Ingress or route has this host and path",
+            );
+        };
+        if let Err(response) = self.count_for(service.tenant(), client) {
+            return response;
+        }
+        let sent = self.net.send_node_port(at, client.ip, request).await;
+        sent.map_or_else(|error| failure(&error), from_backend)
     }
 
     /// Counts the connection for the Service of its request.
     #[allow(clippy::result_large_err)] // the error is the response
-    fn count_for(&self, service: Tenant) -> Result<(), Response<Body>> {
-        match self.slot.assign(service, self.client.ip) {
+    fn count_for(&self, service: Tenant, client: &Client) -> Result<(), Response<Body>> {
+        match self.slot.assign(service, client.ip) {
             true => Ok(()),
             false => Err(closing(shed(
                 "the Service has too many connections on this node",
@@ -217,51 +251,31 @@ impl Connection {
         }
     }
 
-    /// Redirects to the same URL over HTTPS; `None` if HTTPS is off.
-    fn to_tls(&self, authority: &Authority, uri: &Uri) -> Option<Response<Body>> {
-        let port = match self.tls_port? {
-            443 => String::new(),
-            port => format!(":{port}"),
-        };
-        let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let to = format!("https://{}{port}{path}", authority.host());
-        let mut response = Response::new(empty());
-        *response.status_mut() = StatusCode::PERMANENT_REDIRECT;
-        let to = HeaderValue::try_from(to).ok()?;
-        response.headers_mut().insert(header::LOCATION, to);
-        Some(response)
+    /// The port at which the client reaches this gateway with a scheme; `None` if the node has none for it. The ports of a proxy
+    /// and of a Gateway's own address are taken to be the usual ones.
+    pub(super) fn port_for(&self, client: &Client, tls: bool) -> Option<u16> {
+        match client.port.is_some() && self.socket.address.is_none() {
+            true => self.ports[usize::from(tls)],
+            false => Some(if tls { 443 } else { 80 }),
+        }
     }
 
-    /// Prepares a request for a pod: an absolute URI, no hop-by-hop headers, and the client's
-    /// identity.
-    fn prepare(
+    /// Redirects to the same URL over HTTPS, if the rule asks for that and HTTPS is on.
+    pub(super) fn to_tls(
         &self,
-        head: &mut request::Parts,
-        authority: &Authority,
-    ) -> Result<(), &'static str> {
-        // First, so that a client cannot remove the fields below by naming them in `Connection`.
-        message::normalize_request(head, authority.clone())?;
-        if self.tls {
-            head.extensions.insert(ClientTls);
+        client: &Client,
+        found: &Found,
+        (authority, uri): (&Authority, &Uri),
+    ) -> Option<Response<Body>> {
+        match found.entry.as_ref()?.origin().policy.https_only {
+            _ if client.tls => return None,
+            HttpsOnly::Always => {}
+            HttpsOnly::WithCertificate if found.has_tls => {}
+            _ => return None,
         }
-        let headers = &mut head.headers;
-        let value = |text: String| HeaderValue::try_from(text).map_err(|_| "the host is invalid");
-        let Client { text, node, .. } = &self.client;
-        let proto = if self.tls { "https" } else { "http" };
-        let host = match headers.get(header::HOST).cloned() {
-            Some(host) => host,
-            None => value(authority.as_str().to_owned())?,
-        };
-        // RFC 7239
-        let forwarded = format!("for={node};host=\"{authority}\";proto={proto}");
-        headers.reserve(ADDED);
-        headers.insert(header::FORWARDED, value(forwarded)?);
-        headers.insert(&FOR, text.clone());
-        headers.insert(&REAL_IP, text.clone());
-        headers.insert(&HOST, host);
-        headers.insert(&PROTO, HeaderValue::from_static(proto));
-        headers.insert(&PORT, HeaderValue::from(self.local.port()));
-        Ok(())
+        let to = (true, authority.host(), self.port_for(client, true)?);
+        let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
+        redirect(StatusCode::PERMANENT_REDIRECT, to, path)
     }
 
     /// Relays an upgraded connection until either side closes, the gateway stops, or policies no
@@ -303,6 +317,33 @@ impl Connection {
         });
         response.map(|_| empty())
     }
+}
+
+fn from_backend(response: Response<Body>) -> Response<Body> {
+    match response.status() {
+        StatusCode::SWITCHING_PROTOCOLS => response,
+        _ => message::normalize_response(response),
+    }
+}
+
+/// `None` if the parts do not fit into a header.
+pub(super) fn redirect(
+    status: StatusCode,
+    (tls, host, port): (bool, &str, u16),
+    path: &str,
+) -> Option<Response<Body>> {
+    let to = match (tls, port) {
+        (false, 80) => format!("http://{host}{path}"),
+        (true, 443) => format!("https://{host}{path}"),
+        (false, _) => format!("http://{host}:{port}{path}"),
+        (true, _) => format!("https://{host}:{port}{path}"),
+    };
+    let mut response = Response::new(empty());
+    *response.status_mut() = status;
+    response
+        .headers_mut()
+        .insert(header::LOCATION, HeaderValue::try_from(to).ok()?);
+    Some(response)
 }
 
 fn with_path(uri: &Uri, mut path: Vec<u8>) -> Option<Uri> {

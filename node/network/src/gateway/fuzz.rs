@@ -1,4 +1,4 @@
-//! The fuzz target for restricted paths; see docs/internals/fuzzing.md.
+//! The fuzz targets for restricted paths and the PROXY protocol; see docs/internals/fuzzing.md.
 
 use super::{Backend, Routes};
 use k8s_openapi::api::networking::v1::{
@@ -91,7 +91,7 @@ pub fn gateway_paths(data: &[u8]) {
     {
         return;
     }
-    let forwarded = ROUTES.resolved_path("h", &sent);
+    let forwarded = ROUTES.get("h", &sent).resolved;
     let mut read = forwarded.map_or(sent.clone(), |path| {
         String::from_utf8_lossy(&path).into_owned()
     });
@@ -104,8 +104,14 @@ pub fn gateway_paths(data: &[u8]) {
     }
 }
 
+/// Reads the header of the PROXY protocol.
+pub fn proxy_header(data: &[u8]) {
+    super::proxy_protocol::parse(data);
+}
+
 #[cfg(test)]
 mod tests {
+    use super::super::proxy_protocol::tests::{BINARY, TEXT};
     use super::*;
     use rand::prelude::*;
     use std::path::Path;
@@ -152,8 +158,16 @@ mod tests {
 
     #[test]
     fn the_corpus_finds_nothing() {
-        let seeds = Vec::from_iter((0..12).map(|seed| ("gateway_paths", input(seed))));
+        let mut seeds = Vec::from_iter((0..12).map(|seed| ("gateway_paths", input(seed))));
+        seeds.extend([TEXT, BINARY].map(|header| ("proxy_header", header.to_vec())));
         let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../control/fuzz/corpus");
-        fuzz_support::replay(&corpus, &[("gateway_paths", gateway_paths)], &seeds);
+        fuzz_support::replay(
+            &corpus,
+            &[
+                ("gateway_paths", gateway_paths),
+                ("proxy_header", proxy_header),
+            ],
+            &seeds,
+        );
     }
 }

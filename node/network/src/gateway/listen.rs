@@ -1,13 +1,18 @@
 //! The gateway's ports and connections.
 
 use super::certs::Certificates;
-use super::forward::{Client, Connection};
+use super::client::Client;
+use super::forward::Connection;
+use super::pipeline::Resources;
+use super::proxy_protocol::{self, Start};
 use super::routes::Routes;
+use super::sockets::Sockets;
 use crate::body::holding;
 use crate::listeners::Listeners;
 use crate::message::HEAD_BYTES_MAX;
 use crate::podnet::PodNet;
 use crate::server::{ConnectionLimit, Slot, TimeoutStream, accept};
+use euston_gateway::model::Socket;
 use euston_tls::ResponseBody;
 use futures::future::Abortable;
 use http::Request;
@@ -22,6 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -120,20 +126,46 @@ pub struct GatewayConfig {
 
 /// A node's gateway.
 pub struct Gateway {
-    http: Option<u16>,
-    https: Option<u16>,
-    stop: CancellationToken,
+    shared: Arc<Shared>,
+    addresses: Vec<IpAddr>,
+    runtime: Handle,
+}
+
+/// What all sockets have in common.
+pub(super) struct Shared {
+    pub(super) net: Arc<PodNet>,
+    routes: Arc<Routes>,
+    resources: Arc<Resources>,
+    /// The standard ports for HTTP and HTTPS.
+    ports: [Option<u16>; 2],
+    limit: Arc<ConnectionLimit>,
+    pub(super) stop: CancellationToken,
     tasks: TaskTracker,
 }
 
-struct Shared {
-    net: Arc<PodNet>,
-    routes: Arc<Routes>,
-    tls: TlsAcceptor,
-    tls_port: Option<u16>,
-    limit: Arc<ConnectionLimit>,
-    stop: CancellationToken,
-    tasks: TaskTracker,
+/// How one socket is served.
+pub(super) struct Port {
+    socket: Socket,
+    tls: Option<TlsAcceptor>,
+    close: CancellationToken,
+}
+
+impl Port {
+    pub(super) fn new(
+        socket: Socket,
+        certificates: Arc<Certificates>,
+        close: CancellationToken,
+    ) -> io::Result<Self> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let mut tls = rustls::ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .with_no_client_auth()
+            .with_cert_resolver(certificates);
+        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        let tls = socket.tls.then(|| TlsAcceptor::from(Arc::new(tls)));
+        Ok(Self { socket, tls, close })
+    }
 }
 
 impl Gateway {
@@ -154,116 +186,138 @@ impl Gateway {
             let address = listeners.first().and_then(|one| one.local_addr().ok());
             address.map(|address| address.port())
         };
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let mut tls = rustls::ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
-            .with_no_client_auth()
-            .with_cert_resolver(certificates);
-        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        let gateway = Self {
-            http: port(&http),
-            https: port(&https),
-            stop: CancellationToken::new(),
-            tasks: TaskTracker::new(),
-        };
-        let limit = ConnectionLimit::new(config.connections_max, net.host());
         let shared = Arc::new(Shared {
+            limit: ConnectionLimit::new(config.connections_max, net.host()),
             net,
             routes,
-            tls: TlsAcceptor::from(Arc::new(tls)),
-            tls_port: gateway.https,
-            limit,
-            stop: gateway.stop.clone(),
-            tasks: gateway.tasks.clone(),
+            resources: Arc::default(),
+            ports: [port(&http), port(&https)],
+            stop: CancellationToken::new(),
+            tasks: TaskTracker::new(),
         });
-        gateway.spawn(&shared, http, false);
-        gateway.spawn(&shared, https, true);
-        Ok(gateway)
-    }
-
-    /// Outside `start`, so that the request path is compiled in this crate and with its optimisation level.
-    #[inline(never)]
-    fn spawn(&self, shared: &Arc<Shared>, listeners: Vec<TcpListener>, tls: bool) {
-        for listener in listeners {
-            self.tasks.spawn(shared.clone().accept(listener, tls));
+        for (socket, listeners) in [(Socket::HTTP, http), (Socket::HTTPS, https)] {
+            shared.spawn(
+                listeners,
+                Port::new(socket, certificates.clone(), shared.stop.clone())?,
+            );
         }
+        Ok(Self {
+            shared,
+            addresses: config.addresses,
+            runtime: Handle::current(),
+        })
     }
 
     /// The port of HTTP.
     pub fn http(&self) -> Option<u16> {
-        self.http
+        self.shared.ports[0]
     }
 
     /// The port of HTTPS.
     pub fn https(&self) -> Option<u16> {
-        self.https
+        self.shared.ports[1]
+    }
+
+    /// The handle for further sockets. They close with the gateway.
+    #[doc(hidden)]
+    pub fn sockets(&self) -> Sockets {
+        Sockets::new(
+            self.shared.clone(),
+            self.addresses.clone(),
+            self.runtime.clone(),
+        )
     }
 
     /// Completes when the last connection has ended, after [`Listeners::hand_over`].
     pub async fn idle(&self) {
-        self.tasks.close();
-        self.tasks.wait().await;
+        self.shared.tasks.close();
+        self.shared.tasks.wait().await;
     }
 
     /// Stops accepting connections, and waits up to `at_most` for in-flight requests.
     pub async fn shutdown(self, at_most: Duration) {
-        self.stop.cancel();
-        self.tasks.close();
+        self.shared.stop.cancel();
         // Remaining tasks are abandoned; their sockets close with the process.
-        let _ = tokio::time::timeout(at_most, self.tasks.wait()).await;
+        let _ = tokio::time::timeout(at_most, self.idle()).await;
     }
 }
 
 impl Shared {
-    async fn accept(self: Arc<Self>, listener: TcpListener, tls: bool) {
+    /// Not inlined, so that the request path is compiled in this crate and with its optimisation level.
+    #[inline(never)]
+    pub(super) fn spawn(self: &Arc<Self>, listeners: Vec<TcpListener>, port: Port) {
+        let port = Arc::new(port);
+        for listener in listeners {
+            self.tasks
+                .spawn(self.clone().accept(listener, port.clone()));
+        }
+    }
+
+    async fn accept(self: Arc<Self>, listener: TcpListener, port: Arc<Port>) {
         let accepting = async {
             loop {
                 let (stream, peer) = accept(&listener).await;
                 let (slot, evicted) = self.limit.admit(None).await;
                 let connection =
-                    self.clone()
-                        .connection(stream, peer.ip().to_canonical(), tls, slot);
+                    (self.clone()).connection(stream, peer.ip().to_canonical(), port.clone(), slot);
                 self.tasks.spawn(Abortable::new(connection, evicted));
             }
         };
         tokio::select! {
             () = self.net.listeners().serve(accepting) => {}
-            () = self.stop.cancelled() => {}
+            () = port.close.cancelled() => {}
         }
+    }
+
+    /// Only a trusted proxy's PROXY header is read. That of any other peer is a malformed request.
+    async fn start_of(&self, stream: &mut TcpStream, peer: IpAddr, port: &Port) -> Option<Start> {
+        if !self.routes.is_trusted(peer) {
+            return Some(Start::Direct);
+        }
+        let reading = tokio::time::timeout(HEAD_MAX, proxy_protocol::read(stream));
+        Box::pin(port.close.run_until_cancelled(reading))
+            .await?
+            .ok()?
+            .ok()
     }
 
     async fn connection(
         self: Arc<Self>,
-        stream: TcpStream,
-        client: IpAddr,
-        tls: bool,
+        mut stream: TcpStream,
+        peer: IpAddr,
+        port: Arc<Port>,
         slot: Arc<Slot>,
-    ) {
+    ) -> Option<()> {
         // Responses are written whole; waiting to coalesce them only adds latency.
         let _ = stream.set_nodelay(true);
-        let (Ok(local), Some(client)) = (stream.local_addr(), Client::new(client)) else {
-            return;
-        };
+        let (local, tls) = (stream.local_addr().ok()?, port.socket.tls);
+        let start = self.start_of(&mut stream, peer, &port).await?;
         let connection = Connection {
             net: self.net.clone(),
             routes: self.routes.clone(),
-            client,
+            resources: self.resources.clone(),
+            // The bytes that follow such a header may be any client's.
+            may_forward: start != Start::Unknown,
+            peer: match start {
+                Start::Client(proxied) => Client::new(proxied.client, tls || proxied.tls, None)?,
+                _ => Client::new(peer, tls, Some(local.port()))?,
+            },
             local,
-            tls,
-            tls_port: self.tls_port,
+            socket: port.socket,
+            ports: self.ports,
             // Polling a token locks it, so each connection has its own.
-            close: self.stop.child_token(),
+            close: port.close.child_token(),
             slot,
         };
-        if !tls {
-            return serve(stream, connection).await;
+        match &port.tls {
+            None => serve(stream, connection).await,
+            Some(tls) => {
+                let handshake = tokio::time::timeout(HANDSHAKE_MAX, tls.accept(stream));
+                // On failure, the client has received a TLS alert or has disconnected.
+                serve(handshake.await.ok()?.ok()?, connection).await;
+            }
         }
-        let handshake = tokio::time::timeout(HANDSHAKE_MAX, self.tls.accept(stream));
-        // On failure, the client has received a TLS alert or has disconnected.
-        if let Ok(Ok(stream)) = handshake.await {
-            serve(stream, connection).await;
-        }
+        Some(())
     }
 }
 

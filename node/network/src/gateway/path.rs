@@ -56,6 +56,14 @@ pub(super) fn decode(path: &[u8]) -> Vec<u8> {
     decoded(path).map(|(byte, _)| byte).collect()
 }
 
+/// The path without the spelling of its first `count` decoded bytes.
+pub(super) fn skip(path: &[u8], count: usize) -> &[u8] {
+    let spellings = decoded(path)
+        .take(count)
+        .map(|(_, spelling)| spelling.len());
+    &path[spellings.sum()..]
+}
+
 /// The [resolved](resolve) and decoded path.
 pub(super) fn normalize(path: &[u8]) -> Cow<'_, [u8]> {
     match is_plain(path) {

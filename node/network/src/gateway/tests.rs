@@ -295,10 +295,11 @@ fn a_restricted_path_is_restricted_in_every_spelling() {
 fn a_path_is_rewritten_only_if_it_needs_that_to_match() {
     let routes = Routes::default();
     routes.apply(&ingress("one", 0, &["h|^/public|web"], None));
-    assert_eq!(routes.resolved_path("h", "/%70ublic//a%2Fb/../c"), None);
+    assert_eq!(routes.get("h", "/%70ublic//a%2Fb/../c").resolved, None);
     assert_eq!(
         routes
-            .resolved_path("h", "/private/..%2Fpublic/a%20b")
+            .get("h", "/private/..%2Fpublic/a%20b")
+            .resolved
             .unwrap(),
         b"/public/a%20b"
     );
@@ -446,6 +447,52 @@ fn certificates_are_found_by_name() {
     same(Some("b.example"), &fallback);
     all.set(("shop", "web"), Vec::new());
     same(Some("a.example"), &fallback);
+}
+
+#[test]
+fn a_valid_certificate_stays_until_another_valid_one_replaces_it() {
+    let expired = {
+        let (key, mut params) = (
+            rcgen::KeyPair::generate().unwrap(),
+            rcgen::CertificateParams::default(),
+        );
+        params.not_after = rcgen::date_time_ymd(2001, 1, 1);
+        (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
+    };
+    let (fallback, first, second) = (pem("fallback"), pem("first"), pem("second"));
+    let all = Certificates::new(&fallback.0, &fallback.1).unwrap();
+    let set = |slot: &CertificateSlot, chain: &str, key: &str| {
+        slot.set(Some((chain.as_bytes(), key.as_bytes()))).is_ok()
+    };
+    let shows = |expect: &(String, String)| {
+        all.find(Some("a.example")).cert
+            == super::certs::read(expect.0.as_bytes(), expect.1.as_bytes())
+                .unwrap()
+                .cert
+    };
+    let claim = |name: &str, slot: &CertificateSlot| {
+        let (namespace, name) = ("shop".into(), name.into());
+        all.claim(
+            Precedence {
+                created: 0,
+                namespace,
+                name,
+            },
+            ["a.example"].into(),
+            vec![("a.example", slot.clone())],
+        );
+    };
+    let [older, own, next] = [(); 3].map(|()| CertificateSlot::default());
+    claim("a", &older);
+    claim("b", &own);
+    assert!(set(&older, &expired.0, &expired.1) && shows(&expired));
+    assert!(set(&own, &first.0, &first.1) && shows(&first));
+    assert!(!set(&own, &second.0, &first.1) && shows(&first));
+    assert!(set(&own, &expired.0, &expired.1) && shows(&first));
+    assert!(own.set(None).is_ok() && shows(&first));
+    claim("b", &next);
+    assert!(shows(&first));
+    assert!(set(&next, &second.0, &second.1) && shows(&second));
 }
 
 #[test]

@@ -309,6 +309,15 @@ impl PodNet {
         self.router.send_ingress(backend, client, request)
     }
 
+    /// Sends a route's own request for a client, as to an authentication service.
+    pub(crate) fn send_for_route(
+        &self,
+        from: (&Arc<str>, IpAddr),
+        request: Request<Body>,
+    ) -> impl Future<Output = Result<Response<Body>, SendError>> {
+        self.router.send_for_route(from, request)
+    }
+
     /// Hands a request to a pod of this node, if policies allow its sender (see [`sent_by`](crate::sent_by)) to call it. The
     /// exchange ends when they no longer do.
     ///

@@ -33,6 +33,7 @@ use crate::table::{PortRef, Scope, Service, ServiceTable, Use};
 use crate::topology::Topology;
 use crate::traffic::{Observer, error_type};
 use balance::{Balancer, Entry, TargetPort};
+use euston_shares::Tenant;
 use forward::{deny_tls, limits};
 use http::uri::Scheme;
 use http::{Request, Response, header};
@@ -278,6 +279,43 @@ impl Router {
             return Err(refused(format!("it has no port {port}")));
         };
         self.send_external(service, index, Scope::Gateway, client, request)
+            .await
+    }
+
+    /// Sends a request that a route of a namespace makes for a client, to a Service or to a host outside the cluster. Policies
+    /// see the client, as they do for the route's backends.
+    pub(crate) async fn send_for_route(
+        &self,
+        (namespace, client): (&Arc<str>, IpAddr),
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, SendError> {
+        let (host, tls) = (
+            request.uri().host().unwrap_or_default(),
+            request.uri().scheme() == Some(&Scheme::HTTPS),
+        );
+        let port = request
+            .uri()
+            .port_u16()
+            .unwrap_or(if tls { 443 } else { 80 });
+        match names::resolve(&self.table, namespace, host) {
+            Resolved::Service(service) => {
+                let to = (
+                    &*service.def.namespace,
+                    &*service.def.name,
+                    &PortRef::Number(port),
+                );
+                return self.send_ingress(to, client, request).await;
+            }
+            Resolved::Ip(ip) if !self.topology.is_pod(ip) && !self.topology.is_service(ip) => {}
+            Resolved::Outside => {}
+            _ => return Err(SendError::NoSuchName(host.to_owned())),
+        }
+        sent_by(&mut request, Peer::Address(client));
+        request
+            .extensions_mut()
+            .insert(Destination(Tenant::namespace(namespace.clone())));
+        self.egress
+            .to_host(request, limits(SendOptions::default()))
             .await
     }
 

@@ -2,10 +2,13 @@
 
 use crate::body::{Body, BoxError};
 use bytes::Bytes;
+use http::Response;
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -123,16 +126,51 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for TimeoutStream<T> {
 struct ReadTimeout {
     body: Body,
     timer: StallTimer,
+    activity: Activity,
 }
 
-/// Wraps a request body so that it fails when it stalls.
-pub(crate) fn with_read_timeout(body: Body) -> Body {
+/// Tells a request's body that its response is making progress. Only a body of unknown length has one.
+#[derive(Clone)]
+pub(crate) struct Activity(Option<Arc<AtomicBool>>);
+
+impl Activity {
+    /// Keeps a bidirectional stream open while its client only listens.
+    pub(crate) fn follow(self, response: Response<Body>) -> Response<Body> {
+        // Without another holder, the request's body has ended.
+        let Some(is_active) = self.0.filter(|shared| Arc::strong_count(shared) > 1) else {
+            return response;
+        };
+        response.map(|body| {
+            let noting = body.map_frame(move |frame| {
+                is_active.store(true, Ordering::Relaxed);
+                frame
+            });
+            noting.boxed_unsync()
+        })
+    }
+
+    fn take(&self) -> bool {
+        (self.0.as_ref()).is_some_and(|is_active| is_active.swap(false, Ordering::Relaxed))
+    }
+}
+
+/// Wraps a request body so that it fails when it and its response stall.
+pub(crate) fn with_read_timeout(body: Body) -> (Body, Activity) {
     use http_body::Body as _;
     if body.is_end_stream() {
-        return body;
+        return (body, Activity(None));
     }
-    let timer = StallTimer::default();
-    ReadTimeout { body, timer }.boxed_unsync()
+    let shared = Activity(body.size_hint().exact().is_none().then(Arc::default));
+    let (timer, activity) = (StallTimer::default(), shared.clone());
+    (
+        ReadTimeout {
+            body,
+            timer,
+            activity,
+        }
+        .boxed_unsync(),
+        shared,
+    )
 }
 
 impl http_body::Body for ReadTimeout {
@@ -144,9 +182,12 @@ impl http_body::Body for ReadTimeout {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let outcome = Pin::new(&mut self.body).poll_frame(cx);
-        if outcome.is_pending() && self.timer.is_over(cx) {
-            let why = "timed out reading the request body from the client";
-            return Poll::Ready(Some(Err(why.into())));
+        while outcome.is_pending() && self.timer.is_over(cx) {
+            if !self.activity.take() {
+                let why = "timed out reading the request body from the client";
+                return Poll::Ready(Some(Err(why.into())));
+            }
+            self.timer.progress();
         }
         let frame = ready!(outcome);
         self.timer.progress();
@@ -175,9 +216,26 @@ mod tests {
         assert_eq!(written.unwrap_err().kind(), io::ErrorKind::TimedOut);
         drop(client);
         let never = futures::stream::pending::<Result<Frame<Bytes>, BoxError>>();
-        let body = with_read_timeout(StreamBody::new(never).boxed_unsync());
+        let (body, _) = with_read_timeout(StreamBody::new(never).boxed_unsync());
         let error = body.collect().await.unwrap_err();
         assert!(error.to_string().contains("timed out reading"), "{error}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_may_only_listen_while_the_server_sends() {
+        use futures::StreamExt;
+        let never = futures::stream::pending::<Result<Frame<Bytes>, BoxError>>();
+        let (request, activity) = with_read_timeout(StreamBody::new(never).boxed_unsync());
+        let ticks = futures::stream::iter(0..600).then(|_| async {
+            sleep(Duration::from_secs(1)).await;
+            Ok(Frame::data(Bytes::from_static(b"x")))
+        });
+        let response = activity.follow(Response::new(StreamBody::new(ticks).boxed_unsync()));
+        tokio::spawn(response.into_body().collect());
+        let started = tokio::time::Instant::now();
+        request.collect().await.unwrap_err();
+        let seconds = started.elapsed().as_secs();
+        assert!((660..=720).contains(&seconds), "{seconds}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -5,6 +5,7 @@
 
 mod connections;
 mod paths;
+mod rules;
 mod two_nodes;
 
 use async_trait::async_trait;
@@ -33,7 +34,8 @@ impl HttpHandler for Mirror {
         for (name, value) in request.headers() {
             writeln!(text, "{name}: {}", value.to_str().unwrap()).unwrap();
         }
-        let body = request.into_body().collect().await.unwrap().to_bytes();
+        let body = request.into_body().collect().await;
+        let body = body.map(|body| body.to_bytes()).unwrap_or_default();
         text.push_str(&String::from_utf8_lossy(&body));
         Ok(Response::new(full(text)))
     }
@@ -70,7 +72,24 @@ impl RemoteTransport for Nowhere {
 struct Shop {
     net: Arc<PodNet>,
     gateway: Gateway,
+    routes: Arc<Routes>,
     http: SocketAddr,
+}
+
+/// Adds a Service with one endpoint.
+fn add_service(net: &PodNet, (name, address): (&str, &str), endpoint: SocketAddr, is_pod: bool) {
+    let service = json!({"metadata": {"namespace": "shop", "name": name},
+        "spec": {"clusterIP": address, "ports": [{"port": 80}]}});
+    net.table()
+        .apply_service(&serde_json::from_value(service).unwrap());
+    let target = is_pod.then(|| json!({"kind": "Pod"}));
+    let slice = json!({
+        "metadata": {"namespace": "shop", "name": name, "labels": {"kubernetes.io/service-name": name}},
+        "addressType": "IPv4", "ports": [{"port": endpoint.port()}],
+        "endpoints": [{"addresses": [endpoint.ip()], "nodeName": "n1", "targetRef": target}],
+    });
+    net.table()
+        .apply_slice(&serde_json::from_value(slice).unwrap());
 }
 
 /// A gateway whose Ingress leads every host to the Service `web`, whose only endpoint is at this address.
@@ -85,18 +104,7 @@ async fn shop(endpoint: SocketAddr, is_pod: bool) -> Shop {
         EgressClient::new(OutsideConfig::default()),
         Arc::new(Nowhere),
     ));
-    let service = json!({"metadata": {"namespace": "shop", "name": "web"},
-        "spec": {"clusterIP": "10.96.0.7", "ports": [{"port": 80}]}});
-    net.table()
-        .apply_service(&serde_json::from_value(service).unwrap());
-    let target = is_pod.then(|| json!({"kind": "Pod"}));
-    let slice = json!({
-        "metadata": {"namespace": "shop", "name": "web-1", "labels": {"kubernetes.io/service-name": "web"}},
-        "addressType": "IPv4", "ports": [{"port": endpoint.port()}],
-        "endpoints": [{"addresses": [endpoint.ip()], "nodeName": "n1", "targetRef": target}],
-    });
-    net.table()
-        .apply_slice(&serde_json::from_value(slice).unwrap());
+    add_service(&net, ("web", "10.96.0.7"), endpoint, is_pod);
     let routes = Arc::new(Routes::default());
     let ingress = json!({"metadata": {"namespace": "shop", "name": "web"},
         "spec": {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}}});
@@ -111,11 +119,16 @@ async fn shop(endpoint: SocketAddr, is_pod: bool) -> Shop {
         https: ListenPort::Off,
         connections_max: 16,
     };
-    let gateway = Gateway::start(config, net.clone(), routes, Arc::new(shown))
+    let gateway = Gateway::start(config, net.clone(), routes.clone(), Arc::new(shown))
         .await
         .unwrap();
     let http = SocketAddr::new(address, gateway.http().unwrap());
-    Shop { net, gateway, http }
+    Shop {
+        net,
+        gateway,
+        routes,
+        http,
+    }
 }
 
 async fn pod() -> Shop {

@@ -90,6 +90,7 @@ pub const ALLOWED: &[Rule] = &[
     (
         "euston-project",
         &[
+            "euston-gateway",
             "euston-api",
             "euston-knative",
             "euston-spin",
@@ -97,6 +98,11 @@ pub const ALLOWED: &[Rule] = &[
             "fuzz-support",
         ],
         "euston.toml is parsed without a cluster",
+    ),
+    (
+        "euston-gateway",
+        &["euston-api", "fuzz-support"],
+        "nodes, admission, the controllers and the CLI share one translation of routes",
     ),
     (
         "euston-knative",
@@ -191,6 +197,7 @@ pub const ALLOWED: &[Rule] = &[
     (
         "euston-apiserver",
         &[
+            "euston-gateway",
             "fuzz-support",
             "euston-api",
             "euston-json",
@@ -218,7 +225,12 @@ pub const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-acme",
-        &["euston-api", "euston-client", "euston-tls"],
+        &[
+            "euston-gateway",
+            "euston-api",
+            "euston-client",
+            "euston-tls",
+        ],
         "the ACME controller is an ordinary API client",
     ),
     (
@@ -234,6 +246,8 @@ pub const ALLOWED: &[Rule] = &[
     (
         "euston-controllers",
         &[
+            "euston-gateway",
+            "euston-tls",
             "euston-api",
             "euston-json",
             "euston-access",
@@ -316,6 +330,7 @@ pub const ALLOWED: &[Rule] = &[
     (
         "euston-network",
         &[
+            "euston-gateway",
             "euston-link",
             "euston-trust",
             "euston-api",
@@ -352,6 +367,7 @@ pub const ALLOWED: &[Rule] = &[
     (
         "euston-agent",
         &[
+            "euston-gateway",
             "euston-link",
             "euston-interfaces",
             "euston-api",

@@ -7,9 +7,13 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use euston_api::exposure::{SOURCE_RANGES, restricts_ingress, restricts_service};
+use euston_api::exposure::{SOURCE_RANGES, restricts_service};
 use euston_fields::Tree;
+use euston_gateway::annotations::{self, Defaults};
+use euston_gateway::api::GROUP as GATEWAY_API;
+use euston_gateway::model::Kind;
 use euston_model::kind::Names;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use table::{SECTIONS, UNUSED_KINDS, spec};
 
@@ -36,18 +40,20 @@ fn of_kind(
     let mut parsed = None;
     // The paths of settings that match a pattern, but have an effect.
     let mut effective = Vec::new();
-    if matches!(
-        (group, kind),
-        ("", "Service") | ("networking.k8s.io", "Ingress")
-    ) {
+    if let ("", "Service")
+    | ("networking.k8s.io", "Ingress")
+    | (GATEWAY_API, "HTTPRoute" | "GRPCRoute") = (group, kind)
+    {
         let object = parsed.insert(Tree::parse(json).unwrap_or(Tree::Null));
-        effective.push(format!("metadata.annotations[{SOURCE_RANGES}]"));
-        for (key, effect) in restrictions(kind, object, cloud)
-            .into_iter()
-            .take(WARNINGS_MAX)
-        {
+        let found = match kind {
+            "Service" => of_service(object, cloud),
+            "Ingress" => of_route(Kind::Ingress, namespace, object),
+            _ => of_route(Kind::HttpRoute, namespace, object),
+        };
+        for (key, warning) in found {
             let path = format!("metadata.annotations[{key}]");
-            warnings.push(format!("{path}: restricts access, which {effect}"));
+            let warning = warning.filter(|_| warnings.len() < WARNINGS_MAX);
+            warnings.extend(warning.map(|warning| format!("{path}: {warning}")));
             effective.push(path);
         }
     }
@@ -83,25 +89,57 @@ fn of_kind(
     warnings
 }
 
-/// The annotations of a Service or an Ingress that make it unreachable, each with the explanation.
-fn restrictions<'a>(kind: &str, object: &'a Tree<'_>, cloud: bool) -> Vec<(&'a str, &'static str)> {
-    let is_ingress = kind == "Ingress";
+/// The keys of annotations that the table does not apply to, each with its own warning if it has one.
+type Known = Vec<(String, Option<String>)>;
+
+fn annotations_of<'a>(object: &'a Tree<'_>) -> Vec<(&'a str, &'a str)> {
+    match object
+        .get("metadata")
+        .and_then(|meta| meta.get("annotations"))
+    {
+        Some(Tree::Map(all)) => Vec::from_iter(
+            all.iter()
+                .map(|(key, value)| (&**key, value.as_str().unwrap_or_default())),
+        ),
+        _ => Vec::new(),
+    }
+}
+
+fn of_service(object: &Tree<'_>, cloud: bool) -> Known {
+    const WHY: &str = "restricts access, which the nodes cannot enforce, so the Service gets no load balancer; replace the annotation with spec.loadBalancerSourceRanges";
     let on_nodes = !cloud
         && spec(object, "type") == Some("LoadBalancer")
         && spec(object, "loadBalancerClass").is_none();
-    let mut found = Vec::new();
-    if let Some(Tree::Map(all)) = object
-        .get("metadata")
-        .and_then(|one| one.get("annotations"))
-    {
-        for (key, value) in all.iter() {
-            let (key, value): (&str, _) = (key, value.as_str().unwrap_or_default());
-            if is_ingress && restricts_ingress(key, value) {
-                found.push((key, "the built-in gateway cannot enforce, so it responds with 403; restrict access in the application, and remove the annotation"));
-            } else if on_nodes && restricts_service(key, value) {
-                found.push((key, "the nodes cannot enforce, so the Service gets no load balancer; replace the annotation with spec.loadBalancerSourceRanges"));
-            }
-        }
-    }
-    found
+    let restricting = annotations_of(object)
+        .into_iter()
+        .filter(|(key, value)| on_nodes && restricts_service(key, value));
+    let found = restricting.map(|(key, _)| (key.to_owned(), Some(WHY.to_owned())));
+    found.chain([(SOURCE_RANGES.to_owned(), None)]).collect()
+}
+
+fn of_route(kind: Kind, namespace: Option<&str>, object: &Tree<'_>) -> Known {
+    let all = annotations_of(object);
+    let meta = ObjectMeta {
+        namespace: namespace.map(str::to_owned),
+        annotations: Some(
+            all.iter()
+                .map(|&(key, value)| (key.into(), value.into()))
+                .collect(),
+        ),
+        ..ObjectMeta::default()
+    };
+    let settings = annotations::read(kind, &meta, Defaults::Euston);
+    let found = all.into_iter().filter_map(|(key, value)| {
+        let why = settings.invalid.get(key).map(String::as_str);
+        let warning = match annotations::restricts(key, value) {
+            _ if settings.effective.contains(key) => None,
+            true => Some(format!(
+                "restricts access, which the built-in gateway cannot enforce, so it responds with 403; {}",
+                why.unwrap_or("restrict access in another way, and remove the annotation")
+            )),
+            false => Some(format!("has no effect on the built-in gateway: {}", why?)),
+        };
+        Some((key.to_owned(), warning))
+    });
+    found.collect()
 }

@@ -2,6 +2,7 @@
 //! sandbox meets, such as `runAsNonRoot` and dropped capabilities.
 
 use euston_fields::Tree;
+use euston_gateway::api::GROUP as GATEWAY_API;
 
 /// Settings of some kinds.
 pub(super) struct Section {
@@ -281,6 +282,45 @@ pub(super) const SECTIONS: &[Section] = &[
         ..DEFAULT
     },
     Section {
+        kinds: &[
+            (GATEWAY_API, "HTTPRoute", ""),
+            (GATEWAY_API, "GRPCRoute", ""),
+        ],
+        effect: "has no effect on the built-in gateway",
+        rows: &[
+            (
+                &[
+                    "spec.rules[].retry",
+                    "spec.rules[].sessionPersistence",
+                    "spec.useDefaultGateways",
+                ],
+                "experimental fields are not supported",
+            ),
+            (
+                &["metadata.annotations[*ingress.kubernetes.io/*]"],
+                "it configures an Ingress",
+            ),
+        ],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[(GATEWAY_API, "Gateway", "")],
+        effect: "has no effect on the built-in gateway",
+        rows: &[
+            (&["spec.tls.backend"], "it uses no TLS to backends"),
+            (&["spec.listeners[].tls.options"], "it has no TLS options"),
+            (
+                &[
+                    "spec.infrastructure.labels",
+                    "spec.infrastructure.annotations",
+                ],
+                "it creates no objects for a Gateway",
+            ),
+            (&["spec.allowedListeners"], "ListenerSets are not supported"),
+        ],
+        ..DEFAULT
+    },
+    Section {
         kinds: &[("networking.k8s.io", "IngressClass", "")],
         applies: |class| spec(class, "controller") == Some("euston.dev/gateway"),
         rows: &[(&["spec.parameters"], "the gateway has no parameters")],
@@ -462,6 +502,16 @@ pub(super) const SECTIONS: &[Section] = &[
 
 /// Group, kinds and reason.
 pub(super) const UNUSED_KINDS: &[(&str, &[&str], &str)] = &[
+    (
+        GATEWAY_API,
+        &["TCPRoute", "TLSRoute", "UDPRoute"],
+        "the built-in gateway supports only HTTPRoute and GRPCRoute; use a LoadBalancer Service",
+    ),
+    (
+        GATEWAY_API,
+        &["BackendTLSPolicy", "ListenerSet"],
+        "the built-in gateway does not support it",
+    ),
     (
         "storage.k8s.io",
         &[

@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::response::Response;
 use euston_access::Action;
 use euston_api::logs::{NODE_PATH, NodeLogs, PATH};
+use euston_gateway::model::ACCESS_LOG_KIND;
 use euston_kinds::FromJson;
 use euston_model::error::{ApiError, Result};
 use euston_tls::HttpsClient;
@@ -117,7 +118,12 @@ fn nodes(
         found.ok_or_else(|| ApiError::internal(format!("the kind {plural} is not registered")))
     };
     let (nodes, pods) = (kind("nodes")?, kind("pods")?);
-    let wanted = options.cursor.as_ref().map(|cursor| {
+    // Any node's gateway may get the next request.
+    let cursor = options
+        .cursor
+        .as_ref()
+        .filter(|_| workload.kind != ACCESS_LOG_KIND);
+    let wanted = cursor.map(|cursor| {
         let name = &workload.name[..workload.name.len().min(POD_PREFIX_BYTES)];
         let first = ObjectKey::new(Some(&workload.namespace), name);
         let mut wanted: BTreeSet<String> = cursor.keys().cloned().collect();

@@ -163,6 +163,25 @@ pub(super) const CONTROLLERS: &[(&str, &[Grants])] = &[
     ),
     ("garbage-collector", &[On("delete,get,patch", "*", "*")]),
     (
+        "gateway",
+        &[
+            DEFINE,
+            Named(
+                "patch,update",
+                "apiextensions.k8s.io",
+                DEFINITIONS,
+                "gatewayclasses.gateway.networking.k8s.io,gateways.gateway.networking.k8s.io,grpcroutes.gateway.networking.k8s.io,httproutes.gateway.networking.k8s.io,referencegrants.gateway.networking.k8s.io",
+            ),
+            On("create", "gateway.networking.k8s.io", "gatewayclasses"),
+            On(
+                "patch",
+                "gateway.networking.k8s.io",
+                "gatewayclasses/status,gateways/status,grpcroutes/status,httproutes/status",
+            ),
+            On("get", "", "secrets"),
+        ],
+    ),
+    (
         "horizontal-pod-autoscaler",
         &[
             On(CHANGE, "autoscaling", "horizontalpodautoscalers/status"),
@@ -204,6 +223,7 @@ pub(super) const CONTROLLERS: &[(&str, &[Grants])] = &[
         &[
             On("patch", "", "services/status"),
             On("patch", "networking.k8s.io", "ingresses/status"),
+            On("get", "", "secrets"),
         ],
     ),
     (

@@ -95,6 +95,11 @@ pub(super) const ROLES: &[RoleRow] = &[
                 "networking.k8s.io",
                 "ingressclasses,ingresses,networkpolicies",
             ),
+            On(
+                READ,
+                "gateway.networking.k8s.io",
+                "gatewayclasses,gateways,grpcroutes,httproutes,referencegrants",
+            ),
         ],
     ),
     role(

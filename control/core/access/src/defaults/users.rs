@@ -97,6 +97,11 @@ pub(super) const ROLES: &[RoleRow] = &[
             ),
             On(
                 READ,
+                "gateway.networking.k8s.io",
+                "gateways,gateways/status,grpcroutes,grpcroutes/status,httproutes,httproutes/status,referencegrants",
+            ),
+            On(
+                READ,
                 "resource.k8s.io",
                 "resourceclaims,resourceclaims/status,resourceclaimtemplates",
             ),
@@ -196,6 +201,11 @@ pub(super) const ROLES: &[RoleRow] = &[
             On(WRITE, "batch", "cronjobs,jobs"),
             On(WRITE, "policy", "poddisruptionbudgets"),
             On(WRITE, "networking.k8s.io", "ingresses,networkpolicies"),
+            On(
+                WRITE,
+                "gateway.networking.k8s.io",
+                "gateways,grpcroutes,httproutes,referencegrants",
+            ),
             On(READ_WRITE, "coordination.k8s.io", "leases"),
             On(
                 WRITE,

@@ -1,6 +1,7 @@
 //! The recent output of each workload, in memory. It outlasts pods and includes warm standbys, so it can be read after
 //! scaling to zero.
 
+mod access;
 mod buffer;
 mod output;
 
@@ -78,17 +79,35 @@ impl RecentLogs {
         origin: Origin,
         inner: Arc<O>,
     ) -> Arc<RecordedOutput<O>> {
-        let key = Workload::of_pod(pod).parts().join("/");
+        let buffer = self.buffer(Workload::of_pod(pod).parts());
+        Arc::new(RecordedOutput::new(self.clone(), buffer, origin, inner))
+    }
+
+    /// That of a namespace, kind and name. It is kept at least while the result is held.
+    fn buffer(&self, workload: [&str; 3]) -> Arc<Mutex<Buffer>> {
+        let key = workload.join("/");
         let index = &mut *self.index.lock();
         let buffer = index.buffers.entry(key.into()).or_insert_with(|| {
             index.added += 1;
             Arc::default()
         });
-        let output = RecordedOutput::new(self.clone(), buffer.clone(), origin, inner);
+        let buffer = buffer.clone();
         if index.added >= SWEEP_INTERVAL {
             index.forget_ended();
         }
-        Arc::new(output)
+        buffer
+    }
+
+    /// Changes a buffer, and accounts for its growth.
+    fn change(&self, buffer: &Mutex<Buffer>, change: impl FnOnce(&mut Buffer)) {
+        let mut buffer = buffer.lock();
+        let before = buffer.bytes();
+        change(&mut buffer);
+        let growth = buffer.bytes().saturating_sub(before);
+        drop(buffer);
+        if growth > 0 {
+            self.grow(growth);
+        }
     }
 
     /// See [`Buffer::read`]. `workload` is its namespace, kind and name.

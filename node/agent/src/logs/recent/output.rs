@@ -33,7 +33,7 @@ fn is_trap_report(bytes: &[u8]) -> bool {
         && (is_report(bytes) || bytes.starts_with(b"ERROR ") && has_cause())
 }
 
-fn now() -> i64 {
+pub(super) fn now() -> i64 {
     i64::try_from(Timestamp::now().as_nanosecond()).unwrap_or_default()
 }
 
@@ -54,14 +54,7 @@ impl<O> RecordedOutput<O> {
     }
 
     fn change(&self, change: impl FnOnce(&mut Buffer)) {
-        let mut buffer = self.buffer.lock();
-        let before = buffer.bytes();
-        change(&mut buffer);
-        let growth = buffer.bytes().saturating_sub(before);
-        drop(buffer);
-        if growth > 0 {
-            self.logs.grow(growth);
-        }
+        self.logs.change(&self.buffer, change);
     }
 
     fn end_line(&self, buffer: &mut Buffer, now: i64, stream: Stream, open: &mut Vec<u8>) {

@@ -3,21 +3,30 @@
 //! - [`services`]: Services and nodes. [`endpoints`]: EndpointSlices.
 //! - [`policies`]: NetworkPolicies, namespaces and the identities of local pods.
 //! - [`host_ports`]: the `hostPort`s of local pods.
-//! - [`ingresses`]: Ingresses of the gateway's class. [`certificates`]: their Secrets.
+//! - [`gateway`]: the route table, from [`ingresses`] and the [`gateway_api`]. [`secrets`]: their certificates and passwords.
+//!   [`sockets`]: the ports of Gateways.
 
-mod certificates;
 pub(crate) mod endpoints;
+mod gateway;
+mod gateway_api;
 pub(crate) mod host_ports;
 mod ingresses;
 mod policies;
+mod secrets;
 pub(crate) mod services;
+mod sockets;
 
 pub(crate) use policies::{follow_pods, identity};
 
 use crate::config::{AgentConfig, AgentError};
 use crate::configs::Configs;
 use crate::informers::Informers;
+use euston_network::internal::AccessLog;
 use euston_network::{Certificates, Gateway, GatewayConfig, PodNet, Routes};
+use futures::FutureExt;
+use gateway::GatewaySync;
+use secrets::SecretSync;
+use sockets::SocketSync;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -63,22 +72,29 @@ impl NetworkSync {
         (self.gateway.http(), self.gateway.https())
     }
 
-    /// Begins to follow the API.
+    /// Sets where access logs go.
+    pub(crate) fn log_to(&self, log: impl AccessLog) {
+        self.routes.log_to(Box::new(log));
+    }
+
+    /// Begins to follow the API. The node's own object is written until `shutdown`.
     pub(crate) fn follow(
         &self,
-        net: &Arc<PodNet>,
-        configs: &Arc<Configs>,
+        (config, shutdown): (&Arc<AgentConfig>, &CancellationToken),
+        (net, configs): (&Arc<PodNet>, &Arc<Configs>),
         tasks: &mut JoinSet<()>,
         informers: &Informers,
     ) {
         tasks.spawn(policies::follow(net.clone(), informers.clone()));
-        let (routes, certificates) = (self.routes.clone(), self.certificates.clone());
-        tasks.spawn(ingresses::follow(
+        let sockets = SocketSync::new(&self.gateway);
+        let report = sockets.report(config.clone(), informers.nodes.clone());
+        tasks.spawn(shutdown.clone().run_until_cancelled_owned(report).map(drop));
+        let secrets = SecretSync::new(
             configs.clone(),
-            routes,
-            certificates,
-            informers.clone(),
-            self.loaded.clone(),
-        ));
+            self.routes.clone(),
+            self.certificates.clone(),
+        );
+        let sync = GatewaySync::new(informers.clone(), self.routes.clone(), secrets, sockets);
+        tasks.spawn(sync.follow(configs.subscribe(), self.loaded.clone()));
     }
 }

@@ -1,0 +1,112 @@
+//! The protection and visibility of all rules of one object.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderName, Method, StatusCode};
+use ipnet::IpNet;
+
+use crate::model::TextMatch;
+
+/// Read from annotations.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Policy {
+    /// The key of an annotation that restricts access and cannot be enforced. No client is served.
+    pub unenforced: Option<Arc<str>>,
+    /// The hosts for which plain HTTP is redirected.
+    pub https_only: HttpsOnly,
+    /// If there are any, other clients are refused.
+    pub allowed_sources: Vec<IpNet>,
+    /// These clients are refused.
+    pub denied_sources: Vec<IpNet>,
+    /// A password.
+    pub basic_auth: Option<BasicAuth>,
+    /// A service that decides on each request.
+    pub external_auth: Option<ExternalAuth>,
+    /// For each client and node.
+    pub rates: Vec<Rate>,
+    /// Concurrent requests of one client on one node.
+    pub concurrency: Option<u32>,
+    /// Clients that have neither limit.
+    pub unlimited_sources: Vec<IpNet>,
+    /// The largest request body in bytes.
+    pub body_bytes_max: Option<u64>,
+    /// How long the backend may neither read nor write.
+    pub idle_timeout: Option<Duration>,
+    /// Whether responses are compressed.
+    pub compression: bool,
+    /// Whether requests are logged.
+    pub access_log: bool,
+    /// If set, the rules only take requests from the equal rules of another Ingress.
+    pub canary: Option<Canary>,
+}
+
+impl Policy {
+    /// Whether some clients are refused.
+    pub fn restricts(&self) -> bool {
+        self.unenforced.is_some()
+            || !self.allowed_sources.is_empty()
+            || !self.denied_sources.is_empty()
+            || self.basic_auth.is_some()
+            || self.external_auth.is_some()
+    }
+}
+
+/// The hosts for which plain HTTP is redirected to HTTPS.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum HttpsOnly {
+    /// None.
+    #[default]
+    Never,
+    /// Those for which some object names a certificate.
+    WithCertificate,
+    /// All.
+    Always,
+}
+
+/// HTTP basic authentication.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BasicAuth {
+    /// In the object's namespace.
+    pub secret: Arc<str>,
+    /// Whether each key of the Secret is a user, and its value a hash. Otherwise the key `auth` is an htpasswd file, or the
+    /// keys `username` and `password` are one user.
+    pub is_map: bool,
+    /// Visible ASCII and spaces, without quotes and backslashes.
+    pub realm: String,
+}
+
+/// A service that gets the head of each request. A 2xx status allows it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ExternalAuth {
+    /// May have [variables](crate::annotations::VARIABLES). With the host `$host`, it is another route of this gateway.
+    pub url: String,
+    /// The method of the request to it.
+    pub method: Method,
+    /// Where a client goes after a 401. May have variables.
+    pub sign_in: Option<String>,
+    /// Copied from its response to the request. A client's values are dropped.
+    pub headers: Vec<HeaderName>,
+}
+
+/// A limit on the rate of requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rate {
+    /// The time between two requests at the full rate.
+    pub interval: Duration,
+    /// How many may arrive at once.
+    pub burst: u32,
+    /// The response to the others.
+    pub status: StatusCode,
+}
+
+/// Which requests a canary gets. The header is tried first, then the cookie, then the weight.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Canary {
+    /// Without a value, `always` and `never` decide.
+    pub header: Option<(HeaderName, Option<TextMatch>)>,
+    /// `always` and `never` decide.
+    pub cookie: Option<String>,
+    /// The numerator and denominator of its share.
+    pub fraction: (u32, u32),
+}
