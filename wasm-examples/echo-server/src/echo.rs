@@ -23,7 +23,7 @@ pub async fn respond(mut request: Request) -> Reply {
     let mut headers = BTreeMap::<_, Vec<_>>::new();
     for (name, value) in request.headers() {
         let value = String::from_utf8_lossy(value.as_bytes());
-        headers.entry(name.as_str()).or_default().push(value);
+        headers.entry(capitalized(name.as_str())).or_default().push(value);
     }
     let description = json!({
         "path": target(&request),
@@ -44,6 +44,15 @@ pub async fn respond(mut request: Request) -> Reply {
         }
     }
     Ok(response.body(Full::from(description.to_string()).boxed())?)
+}
+
+/// Go's spelling of a header's name, which the suite looks for.
+fn capitalized(name: &str) -> String {
+    let words = name.split('-').map(|word| {
+        let (first, rest) = word.split_at(word.len().min(1));
+        first.to_ascii_uppercase() + rest
+    });
+    Vec::from_iter(words).join("-")
 }
 
 fn duration(text: &str) -> Option<Duration> {

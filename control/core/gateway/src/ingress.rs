@@ -346,6 +346,17 @@ pub fn problems(ingress: &Ingress, all: &impl References) -> Vec<Problem> {
         );
         found.insert(problem("SecretNotFound", why));
     }
+    if let Some(key) = settings
+        .policy
+        .unenforced
+        .as_ref()
+        .filter(|key| key.ends_with("-snippet"))
+    {
+        let why = format!(
+            "the annotation {key} refuses some clients, which the gateway cannot enforce, so every request gets 403; use a path with source ranges or authentication instead"
+        );
+        found.insert(problem("RestrictionNotEnforced", why));
+    }
     let passwords = settings.policy.basic_auth.iter().map(|auth| &*auth.secret);
     let missing = passwords.filter(|name| !all.has_secret(&namespace, name));
     found.extend(missing.map(missing_passwords));

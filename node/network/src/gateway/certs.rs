@@ -157,13 +157,10 @@ impl Table {
                 .into_iter()
                 .find_map(|claims| claims?.certificate(owner, must_be_valid))
         });
-        // A listener's wildcard has any depth, and one without a host name is for all.
-        let parents = name
-            .match_indices('.')
-            .map(|(at, _)| format!("*{}", &name[at..]));
+        // A listener without a host name is for all.
         of_owner.or_else(|| {
-            parents.chain([String::new()]).find_map(|wider| {
-                let claims = self.hosts.get(&wider)?;
+            let mut wider = [wildcard, self.hosts.get("")].into_iter().flatten();
+            wider.find_map(|claims| {
                 claims.certificate(claims.providers.iter().find(allowed)?, must_be_valid)
             })
         })

@@ -230,7 +230,7 @@ impl Connection {
         else {
             return plain(
                 StatusCode::NOT_FOUND,
-                "no Ingress or route has this host and path",
+                "no Ingress has this host and path, and no route does",
             );
         };
         if let Err(response) = self.count_for(service.tenant(), client) {

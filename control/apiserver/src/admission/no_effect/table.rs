@@ -276,7 +276,7 @@ pub(super) const SECTIONS: &[Section] = &[
                     "metadata.annotations[konghq.com/*]",
                     "metadata.annotations[projectcontour.io/*]",
                 ],
-                "it configures another ingress controller",
+                "it is an annotation of another ingress controller that the gateway does not implement",
             ),
         ],
         ..DEFAULT

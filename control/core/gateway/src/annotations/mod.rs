@@ -145,9 +145,10 @@ pub fn read(kind: Kind, meta: &ObjectMeta, defaults: Defaults) -> Settings<'_> {
     }
     reader.own();
     let mut settings = reader.settings;
-    let mut all = meta.annotations.iter().flatten();
-    let unenforced =
-        all.find(|(key, value)| restricts(key, value) && !settings.effective.contains(&***key));
+    let unenforced = meta.annotations.iter().flatten().find(|(key, value)| {
+        (restricts(key, value) && !settings.effective.contains(&***key))
+            || (defaults == Defaults::Nginx && nginx::is_restricting_snippet(key, value))
+    });
     settings.policy.unenforced = unenforced.map(|(key, _)| key.as_str().into());
     settings
 }

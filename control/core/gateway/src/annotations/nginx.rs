@@ -34,6 +34,24 @@ pub(super) fn read(reader: &mut Reader<'_>, namespace: &str, defaults: Defaults)
     reader.canary();
 }
 
+/// Whether the annotation is nginx configuration that refuses some clients.
+pub(super) fn is_restricting_snippet(key: &str, value: &str) -> bool {
+    let code = value.lines().filter_map(|line| line.split('#').next());
+    let mut directives = code.flat_map(|line| line.split([';', '{', '}']));
+    matches!(
+        key.strip_prefix(PREFIX),
+        Some("configuration-snippet" | "server-snippet")
+    ) && directives.any(|directive| {
+        let mut words = directive.split_whitespace();
+        match (words.next(), words.next()) {
+            (Some("deny" | "internal"), _) => true,
+            (Some("auth_basic" | "auth_request"), value) => value != Some("off"),
+            (Some("return"), Some(status)) => status.starts_with('4'),
+            _ => false,
+        }
+    })
+}
+
 fn text(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }

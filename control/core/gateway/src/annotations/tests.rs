@@ -114,3 +114,23 @@ fn cors_for_every_origin_allows_no_credentials() {
         assert!(matches!(&filters[..], [Filter::Cors(cors)] if cors.credentials == expect));
     }
 }
+
+#[test]
+fn a_snippet_that_refuses_clients_closes_an_ingress_of_an_adopted_class() {
+    for (snippet, expect) in [
+        ("location /metrics { deny all; }", true),
+        ("if ($http_x_key != \"a\") {\n  return 403;\n}", true),
+        (
+            "# deny all;\nadd_header X-Frame-Options deny; auth_basic off; return 301 /;",
+            false,
+        ),
+    ] {
+        let pairs = [("server-snippet", snippet)];
+        assert_eq!(
+            policy(&pairs, Defaults::Nginx).unenforced.is_some(),
+            expect,
+            "{snippet}"
+        );
+        assert_eq!(policy(&pairs, Defaults::Euston).unenforced, None);
+    }
+}

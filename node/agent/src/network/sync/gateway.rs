@@ -6,7 +6,7 @@ use super::secrets::{Claim, Needs, SecretSync};
 use super::sockets::{self, SocketSync};
 use crate::configs::Subscription;
 use crate::informers::Informers;
-use ahash::AHashMap;
+use ahash::{AHashMap, AHashSet};
 use euston_api::gateway::Reservations;
 use euston_api::ingress::class_of;
 use euston_client::{ChangeBatch, ObjectKey};
@@ -53,6 +53,22 @@ fn keys(kind: Kind, keys: impl IntoIterator<Item = ObjectKey>) -> Vec<RouteKey> 
     keys.into_iter()
         .map(|key| (kind, key.namespace, key.name))
         .collect()
+}
+
+/// The routes that name one of these Gateways.
+fn children<R: Route>(routes: Vec<Arc<R>>, gateways: &AHashSet<ObjectKey>) -> Vec<RouteKey> {
+    let naming = routes.iter().filter_map(|route| {
+        let key = ObjectKey::of(route.metadata());
+        let mut parents = route
+            .spec()
+            .parent_refs
+            .iter()
+            .filter_map(|parent| parent.gateway(&key.namespace));
+        let is_child =
+            parents.any(|(namespace, name)| gateways.contains(&ObjectKey::new(namespace, name)));
+        is_child.then(|| key.clone())
+    });
+    keys(R::OF, naming)
 }
 
 impl GatewaySync {
@@ -134,15 +150,20 @@ impl GatewaySync {
         self.take_all(&[Kind::Ingress], |_| true).await;
     }
 
-    /// Each new route changes its Gateway's status, which is why routes are translated again only if listeners change or
-    /// `has_new_grants`.
-    async fn take_gateways(&mut self, has_new_grants: bool) {
+    /// Each new route changes its Gateway's status, so a route is translated again only if its listeners change or there
+    /// `are_new_grants`.
+    async fn take_gateways(&mut self, are_new_grants: bool) {
         let new = gateway_api::resolve(&self.informers, self.sockets.ports);
-        if new == self.gateways && !has_new_grants {
+        let old = std::mem::replace(&mut self.gateways, new);
+        let all = old.keys().chain(self.gateways.keys());
+        let changed = AHashSet::from_iter(
+            all.filter(|key| old.get(key) != self.gateways.get(key))
+                .cloned(),
+        );
+        if changed.is_empty() && !are_new_grants {
             return;
         }
-        let old = std::mem::replace(&mut self.gateways, new);
-        for key in old.keys().chain(self.gateways.keys()) {
+        for key in &changed {
             let needs = self.gateways.get(key).map(|gateway| Needs {
                 created: gateway.precedence.created,
                 claims: gateway_api::gateway_claims(gateway),
@@ -151,7 +172,14 @@ impl GatewaySync {
             self.secrets
                 .replace(("Gateway", key.namespace.clone(), key.name.clone()), needs);
         }
-        self.take_all(&ROUTES, |_| true).await;
+        if are_new_grants {
+            self.take_all(&ROUTES, |_| true).await;
+        } else {
+            let http = children(self.informers.http_routes.list(), &changed);
+            let all = [http, children(self.informers.grpc_routes.list(), &changed)].concat();
+            self.known.extend(all.iter().map(|key| (key.clone(), None)));
+            self.take(all).await;
+        }
         let listeners = self
             .gateways
             .values()

@@ -112,7 +112,7 @@ impl SecretSync {
             .clone()
     }
 
-    /// Forgets the other sockets, on which no object may have a claim any more.
+    /// Forgets the certificates of all other sockets.
     pub(super) fn keep(&mut self, sockets: &BTreeSet<Socket>) {
         self.others.retain(|socket, _| sockets.contains(socket));
     }
@@ -155,8 +155,14 @@ impl SecretSync {
                 });
             }
             let hosts = claim.hosts.iter().map(String::as_str).collect();
-            self.certificates(*socket)
-                .claim(precedence.clone(), hosts, slots);
+            // A route that was deleted with its Gateway must not bring the table of a closed socket back.
+            if socket.is_standard()
+                || self.others.contains_key(socket)
+                || new.claims.contains_key(socket)
+            {
+                self.certificates(*socket)
+                    .claim(precedence.clone(), hosts, slots);
+            }
         }
         old.secrets(namespace)
             .iter()
