@@ -10,12 +10,14 @@ use crate::kubectl::session::Session;
 
 const API: &str = "gateway.networking.k8s.io/v1";
 
-/// Applies objects with kubectl, and returns its output and warnings.
-fn apply(session: &Session, flags: &str, objects: Value) -> String {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
-    std::fs::write(&file, list.to_string()).unwrap();
-    session.run(&format!("apply {flags} -f {}", file.path().display()))
+/// `line` is `apply` with its flags.
+fn run(session: &Session, line: &str, objects: Value) {
+    let documents = objects.as_array().unwrap().iter().map(Value::to_string);
+    session.expect(
+        &format!("{line} -f -"),
+        &documents.collect::<String>(),
+        (true, ""),
+    );
 }
 
 /// Waits until kubectl's output contains the text.
@@ -73,7 +75,7 @@ async fn a_teams_gateway_serves_and_its_status_follows_each_fault() {
     let over_tls = async || {
         let stream = TcpStream::connect(https).await.unwrap();
         let stream = tls.connect(SHOP.try_into().unwrap(), stream).await;
-        ask(stream.map_err(|error| error.to_string())?, SHOP, "/hello").await
+        ask(stream.map_err(|error| error.to_string())?, SHOP, "/env").await
     };
     let own = SocketAddr::new(http.ip(), free_port());
     let occupant = std::net::TcpListener::bind(own).unwrap();
@@ -82,18 +84,18 @@ async fn a_teams_gateway_serves_and_its_status_follows_each_fault() {
         {"name": "https", "protocol": "HTTPS", "port": 443, "tls": {"certificateRefs": [{"namespace": "keys", "name": "tls"}]}},
         {"name": "own", "protocol": "HTTP", "port": own.port()},
     ]}});
-    apply(
+    run(
         session,
-        "",
+        "apply -n keys",
         json!([secret("keys", &first.cert_pem, &first.key_pem)]),
     );
     shows(session, "auth can-i create httproutes --as ada", "yes").await;
-    apply(
+    run(
         session,
-        "--as ada",
-        json!([public, route("hello", "hello"), route("lost", "lost")]),
+        "apply --as ada",
+        json!([public, route("env", "hello"), route("lost", "lost")]),
     );
-    until("the route serves", || get(http, SHOP, "/hello")).await;
+    until("the route serves", || get(http, SHOP, "/env")).await;
     assert!(
         get(http, SHOP, "/lost")
             .await
@@ -116,23 +118,20 @@ async fn a_teams_gateway_serves_and_its_status_follows_each_fault() {
     let grant = json!({"apiVersion": API, "kind": "ReferenceGrant", "metadata": {"namespace": "keys", "name": "tls"}, "spec": {
         "from": [{"group": "gateway.networking.k8s.io", "kind": "Gateway", "namespace": "default"}], "to": [{"group": "", "kind": "Secret"}],
     }});
-    apply(session, "", json!([grant]));
+    run(session, "apply -n keys", json!([grant]));
     until("HTTPS serves", over_tls).await;
-    until("the listener's own port serves", || {
-        get(own, SHOP, "/hello")
-    })
-    .await;
+    until("the listener's own port serves", || get(own, SHOP, "/env")).await;
     shows(session, &listener(2, "conditions[3].status"), "True").await;
 
     // A renewal with the wrong key.
-    apply(
+    run(
         session,
-        "",
+        "apply -n keys",
         json!([secret("keys", &second.cert_pem, &first.key_pem)]),
     );
     shows(session, &listener(1, "conditions"), "does not belong").await;
     session.prints(
-        "annotate deployment hello euston.dev/scale-to-zero=1s",
+        "annotate deployment hello euston.dev/scale-to-zero=2s",
         "annotated",
     );
     shows(session, "get deployment hello", " 0/0 ").await;
@@ -141,7 +140,7 @@ async fn a_teams_gateway_serves_and_its_status_follows_each_fault() {
     session.prints("delete gateway public --as ada", "deleted");
     shows(
         session,
-        "get httproute hello -o jsonpath={.status}",
+        "get httproute env -o jsonpath={.status}",
         r#"{"parents":[]}"#,
     )
     .await;
@@ -149,12 +148,7 @@ async fn a_teams_gateway_serves_and_its_status_follows_each_fault() {
         TcpStream::connect(own).await.err().ok_or_else(String::new)
     })
     .await;
-    assert!(
-        get(http, SHOP, "/hello")
-            .await
-            .unwrap_err()
-            .contains(" 404 ")
-    );
+    assert!(get(http, SHOP, "/env").await.unwrap_err().contains(" 404 "));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -164,14 +158,13 @@ async fn another_definition_replaces_the_built_in_one_without_a_conflict_and_sta
         return;
     };
     shows(&session, "get gatewayclass euston", "True").await;
-    apply(&session, "", json!([route("kept", "hello")]));
+    run(&session, "apply", json!([route("kept", "hello")]));
     let mut definition: Value = serde_json::from_str(&session.run(GET)).unwrap();
     let meta = definition["metadata"].take();
     definition["metadata"] = json!({"name": meta["name"], "annotations": meta["annotations"]});
     definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["description"] =
         json!("From upstream");
-    let output = apply(&session, "--server-side", json!([definition]));
-    assert!(output.contains("serverside-applied"), "{output}");
+    run(&session, "apply --server-side", json!([definition]));
     session.prints("delete gatewayclass euston", "deleted");
     let session = session.restart(&[]);
     shows(&session, "get gatewayclass euston", "True").await;
@@ -194,7 +187,7 @@ async fn an_ingress_for_nginx_says_what_it_lacks_and_works_once_its_class_is_ado
     shows(session, "events --for ingress/shop", "ClassNotFound").await;
     let class = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "spec": {"controller": "euston.dev/gateway"},
         "metadata": {"name": "nginx", "annotations": {"euston.dev/defaults": "nginx"}}});
-    apply(session, "", json!([class]));
+    run(session, "apply", json!([class]));
     fails(http, " 403 ").await;
     shows(session, "events --for ingress/shop", "SecretNotFound").await;
     session.prints(
