@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{anyhow, bail};
 use euston_api::logs::{Line, Logs, PATH};
 use euston_client::errors;
+use euston_gateway::annotations::ACCESS_LOG;
 use euston_gateway::model::ACCESS_LOG_KIND;
 use jiff::Timestamp;
 
@@ -123,6 +124,15 @@ pub(super) async fn run(session: &Session, args: &LogsArgs) -> anyhow::Result<()
             Ok(logs) => {
                 if logs.gap {
                     eprintln!("warning: lines were dropped before they could be read");
+                }
+                if args.access
+                    && logs.lines.is_empty()
+                    && request.cursor.is_none()
+                    && args.tail != Some(0)
+                {
+                    eprintln!(
+                        "No request is logged. `gateway.access-log` or the annotation {ACCESS_LOG} turns the log on."
+                    );
                 }
                 let lines = logs.lines.iter();
                 let lines = lines.map(|line| render(line, app, args, session.format));

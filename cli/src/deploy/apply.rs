@@ -136,8 +136,15 @@ pub(super) async fn run(
         .is_some_and(|one| one.file.gateway.https_only);
     if wants_https && https == Https::Off && !plan.domains.is_empty() {
         warnings.push(format!(
-            "gateway.https-only has no effect without a certificate; give the servers --acme-directory, or create the Secret {}",
+            "gateway.https-only has no effect without a certificate; give the servers --acme-directory, or create the Secret {}, and deploy again",
             manifests::tls_secret(name)
+        ));
+    }
+    if let Some(service) = gateway::auth_service(args, &target.namespace)
+        && target.get("Service", &service).await?.is_null()
+    {
+        warnings.push(format!(
+            "every request gets 500 until the Service {service} of gateway.auth-url exists"
         ));
     }
     let choices = Choices {

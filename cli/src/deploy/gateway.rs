@@ -6,6 +6,7 @@ use anyhow::ensure;
 use euston_gateway::annotations::{
     AUTH_URL, BASIC_AUTH_SECRET, CLIENT_RATE_LIMIT, FORCE_TLS, NGINX, REQUEST_SIZE_LIMIT,
 };
+use euston_gateway::policy::service_of_url;
 use serde_json::Value;
 
 use super::args::DeployArgs;
@@ -34,6 +35,19 @@ pub(super) fn password_secret(args: &DeployArgs) -> Option<&String> {
         .gateway
         .annotations
         .get(BASIC_AUTH_SECRET)
+}
+
+/// The Service of `auth-url`, if it is in the same namespace.
+pub(super) fn auth_service(args: &DeployArgs, namespace: &str) -> Option<String> {
+    let url = args
+        .project
+        .as_ref()?
+        .file
+        .gateway
+        .annotations
+        .get(AUTH_URL)?;
+    let service = service_of_url(url, namespace).filter(|to| *to.namespace == *namespace);
+    service.map(|to| to.name.to_string())
 }
 
 /// # Errors

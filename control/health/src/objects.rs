@@ -16,9 +16,10 @@ use crate::report::Subject;
 pub(crate) const CLAIM: &str = "PersistentVolumeClaim";
 /// The kinds whose pods should keep running.
 pub(crate) const WORKLOADS: [&str; 3] = ["Deployment", "StatefulSet", "DaemonSet"];
+pub(crate) const ROUTES: [&str; 2] = ["HTTPRoute", "GRPCRoute"];
 
 /// Kind, group and resource.
-pub(crate) const KINDS: [(&str, &str, &str); 12] = [
+pub(crate) const KINDS: [(&str, &str, &str); 15] = [
     ("Pod", "", "pods"),
     ("Service", "", "services"),
     (CLAIM, "", "persistentvolumeclaims"),
@@ -31,6 +32,9 @@ pub(crate) const KINDS: [(&str, &str, &str); 12] = [
     ("Broker", "eventing.knative.dev", "brokers"),
     ("Trigger", "eventing.knative.dev", "triggers"),
     ("PingSource", "sources.knative.dev", "pingsources"),
+    ("Gateway", "gateway.networking.k8s.io", "gateways"),
+    ("HTTPRoute", "gateway.networking.k8s.io", "httproutes"),
+    ("GRPCRoute", "gateway.networking.k8s.io", "grpcroutes"),
 ];
 pub(crate) const INGRESS: (&str, &str, &str) = ("Ingress", "networking.k8s.io", "ingresses");
 
@@ -180,6 +184,7 @@ pub(crate) struct Metadata {
 #[serde(default)]
 pub(crate) struct Reference {
     pub(crate) kind: String,
+    pub(crate) namespace: Option<String>,
     pub(crate) name: String,
     controller: bool,
 }
@@ -196,6 +201,15 @@ pub(crate) struct Spec {
     pub(crate) broker: String,
     #[serde(alias = "sink")]
     pub(crate) subscriber: Destination,
+    pub(crate) parent_refs: Vec<Reference>,
+    pub(crate) rules: Vec<Rule>,
+}
+
+/// Of a route.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Rule {
+    pub(crate) backend_refs: Vec<Reference>,
 }
 
 #[derive(Default, Deserialize)]
@@ -215,18 +229,27 @@ pub(crate) struct Status {
     pub(crate) phase: String,
     pub(crate) observed_generation: i64,
     pub(crate) desired_number_scheduled: usize,
-    conditions: Vec<Condition>,
+    pub(crate) conditions: Vec<Condition>,
+    pub(crate) listeners: Vec<Part>,
+    pub(crate) parents: Vec<Part>,
     pub(crate) init_container_statuses: Vec<Container>,
     pub(crate) container_statuses: Vec<Container>,
     pub(crate) queue: Option<Queue>,
+}
+
+/// The status of a Gateway's listener, or of a route for one Gateway.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Part {
+    pub(crate) conditions: Vec<Condition>,
 }
 
 /// Also the state of a waiting container.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Condition {
-    r#type: String,
-    status: String,
+    pub(crate) r#type: String,
+    pub(crate) status: String,
     pub(crate) reason: String,
     pub(crate) message: String,
     pub(crate) last_transition_time: Option<Timestamp>,

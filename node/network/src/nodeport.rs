@@ -177,6 +177,9 @@ impl Supervisor {
                     .filter(move |(at, ..)| at.is_none_or(|at| at == *ip));
                 here.map(move |(_, port, purpose)| (SocketAddr::new(*ip, *port), *purpose))
             })
+            .filter(|(at, purpose)| {
+                *purpose != Use::Connections || !self.net.table().is_for_listener(*at)
+            })
             .collect();
         let (events, listeners) = (&self.events, self.net.listeners());
         self.open.retain(|port, close| {

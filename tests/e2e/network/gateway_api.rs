@@ -5,7 +5,7 @@ use std::process::Command;
 use euston_tls::Authority;
 
 use super::*;
-use crate::cluster::free_port;
+use crate::cluster::{binary, free_port};
 use crate::kubectl::session::Session;
 
 const API: &str = "gateway.networking.k8s.io/v1";
@@ -123,6 +123,21 @@ async fn a_teams_gateway_serves_and_its_status_follows_each_fault() {
     until("the listener's own port serves", || get(own, SHOP, "/env")).await;
     shows(session, &listener(2, "conditions[3].status"), "True").await;
 
+    let mut status = Command::new(binary());
+    status
+        .arg("status")
+        .env("KUBECONFIG", session.cluster.kubeconfig());
+    until("the status names the route", || {
+        let output = String::from_utf8(status.output().unwrap().stdout).unwrap();
+        async move {
+            output
+                .contains(r#"The Service "lost" does not exist"#)
+                .then_some(())
+                .ok_or(output)
+        }
+    })
+    .await;
+
     // A renewal with the wrong key.
     run(
         session,
@@ -137,6 +152,18 @@ async fn a_teams_gateway_serves_and_its_status_follows_each_fault() {
     shows(session, "get deployment hello", " 0/0 ").await;
     over_tls().await.unwrap();
 
+    // A newer Service waits for the listener's port, and then keeps it from a newer Gateway.
+    let expose = format!(
+        "expose deployment hello --name late --type LoadBalancer --port {} --target-port 80",
+        own.port()
+    );
+    session.prints(&expose, "exposed");
+    assert!(
+        get(own, "other.example", "/")
+            .await
+            .unwrap_err()
+            .contains("no route")
+    );
     session.prints("delete gateway public --as ada", "deleted");
     shows(
         session,
@@ -144,11 +171,14 @@ async fn a_teams_gateway_serves_and_its_status_follows_each_fault() {
         r#"{"parents":[]}"#,
     )
     .await;
-    until("the port is closed", || async {
-        TcpStream::connect(own).await.err().ok_or_else(String::new)
+    until("the Service has the port", || {
+        get(own, "other.example", "/")
     })
     .await;
     assert!(get(http, SHOP, "/env").await.unwrap_err().contains(" 404 "));
+    run(session, "apply", json!([public]));
+    shows(session, &listener(2, "conditions"), "No ready node listens").await;
+    get(own, "other.example", "/").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -123,7 +123,7 @@ impl GatewayFacts<'_> {
             _ => (
                 "Pending",
                 format!(
-                    "No ready node listens on {}. The port may be in use or need privileges, or no node has the address; a node's log has the error",
+                    "No ready node listens on {}. Another program or an older Service may have the port, it may need privileges, no node may have the address, or the namespace has used its share of ports",
                     listener.sockets.iter().find(|socket| !is_open(socket))?
                 ),
             ),

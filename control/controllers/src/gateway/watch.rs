@@ -10,6 +10,7 @@ use euston_gateway::annotations::{self, Defaults};
 use euston_gateway::api::{
     self, Gateway, GatewayClass, GrpcRoute, HttpRoute, Objects, ReferenceGrant, Resolved, Route,
 };
+use euston_gateway::policy::Policy;
 use k8s_openapi::api::networking::v1::IngressClass;
 use kube::Resource;
 use serde::de::DeserializeOwned;
@@ -95,14 +96,24 @@ fn references<R: Route>(route: &R) -> Vec<String> {
             one.name.as_deref().unwrap_or_default(),
         )
     });
-    let auth = annotations::read(R::OF, route.metadata(), Defaults::Euston)
-        .policy
-        .basic_auth;
+    let policy = annotations::read(R::OF, route.metadata(), Defaults::Euston).policy;
     let parents = parents(route).map(|(namespace, name)| reference("Gateway", namespace, name));
     parents
         .chain(services)
-        .chain(auth.map(|auth| reference("Secret", own, &auth.secret)))
+        .chain(policy_references(&policy, own))
         .collect()
+}
+
+/// Those of an object's authentication.
+pub(crate) fn policy_references(policy: &Policy, namespace: &str) -> Vec<String> {
+    let secret = policy
+        .basic_auth
+        .as_ref()
+        .map(|auth| reference("Secret", namespace, &auth.secret));
+    let service = policy
+        .auth_service(namespace)
+        .map(|to| reference("Service", &to.namespace, &to.name));
+    secret.into_iter().chain(service).collect()
 }
 
 fn builder<K: Watched>(shared: &Shared) -> InformerBuilder<K> {

@@ -34,10 +34,8 @@ struct Problems {
 /// The values of an Ingress in the index [`BY_REFERENCE`].
 pub(super) fn references(one: &Ingress) -> Vec<String> {
     let namespace = one.metadata.namespace.as_deref().unwrap_or_default();
-    let auth = annotations::read(Kind::Ingress, &one.metadata, Defaults::Euston)
-        .policy
-        .basic_auth;
-    let secrets = secrets_of(one).chain(auth.iter().map(|auth| &*auth.secret));
+    let policy = annotations::read(Kind::Ingress, &one.metadata, Defaults::Euston).policy;
+    let secrets = secrets_of(one);
     let services = ingress::backends(one).flat_map(|backend| &backend.service);
     let services = services.map(|service| watch::reference("Service", namespace, &service.name));
     let class = class_of(one).map(|class| watch::reference("IngressClass", "", class));
@@ -45,6 +43,7 @@ pub(super) fn references(one: &Ingress) -> Vec<String> {
         .map(|name| watch::reference("Secret", namespace, name))
         .chain(services)
         .chain(class)
+        .chain(watch::policy_references(&policy, namespace))
         .collect()
 }
 

@@ -276,7 +276,7 @@ pub fn service_problem(to: &ServicePort, service: Option<&Service>) -> Option<Pr
     let ServicePort { name, port, .. } = to;
     let Some(spec) = service.map(|service| service.spec.as_ref()) else {
         let why = format!(
-            "the Service {name:?} does not exist, so its requests fail; create it, or correct the backend"
+            "the Service {name:?} does not exist, so its requests fail; create it, or correct the name"
         );
         return Some(problem("ServiceNotFound", why));
     };
@@ -292,9 +292,8 @@ pub fn service_problem(to: &ServicePort, service: Option<&Service>) -> Option<Pr
             format!("{name:?}"),
         ),
     };
-    let why = format!(
-        "the Service {name:?} has no port {port}, so its requests fail; correct the backend's port"
-    );
+    let why =
+        format!("the Service {name:?} has no port {port}, so its requests fail; correct the port");
     (!has_port).then(|| problem("ServicePortNotFound", why))
 }
 
@@ -324,6 +323,12 @@ pub fn problems(ingress: &Ingress, all: &impl References) -> Vec<Problem> {
             ));
         }
     }
+    if let Some(to) = settings.policy.auth_service(&namespace) {
+        found.extend(service_problem(
+            &to,
+            all.service(&to.namespace, &to.name).as_deref(),
+        ));
+    }
     for (index, path) in paths(ingress).enumerate() {
         let text = path_text(path);
         let why = match path_match(path, index, settings.has_patterns) {
@@ -341,7 +346,7 @@ pub fn problems(ingress: &Ingress, all: &impl References) -> Vec<Problem> {
     let certificates = secrets_of(ingress).filter(|_| !wants_acme(&ingress.metadata));
     for name in certificates.filter(|name| !all.has_secret(&namespace, name)) {
         let why = format!(
-            "the Secret {name:?} does not exist, so HTTPS has no certificate; create it with `kubectl create secret tls`, or set the annotation {}: \"true\"",
+            "the Secret {name:?} does not exist, so HTTPS has no certificate but one that running nodes have kept; create it with `kubectl create secret tls`, or set the annotation {}: \"true\"",
             TLS_ACME
         );
         found.insert(problem("SecretNotFound", why));
@@ -429,6 +434,16 @@ mod tests {
                 "euston / web 80 tls",
                 json!({"euston.dev/basic-auth-secret": "a"}),
                 "SecretNotFound",
+            ),
+            (
+                "euston / web 80 tls",
+                json!({"euston.dev/auth-url": "http://login/check"}),
+                "ServiceNotFound",
+            ),
+            (
+                "euston / web 80 tls",
+                json!({"euston.dev/auth-url": "https://$host/check"}),
+                "",
             ),
             ("euston /a/(.*) web 80 tls", json!({}), "InvalidPath"),
             ("euston /a/(.*) web 80 tls", regex.clone(), ""),

@@ -6,7 +6,8 @@ use std::time::Duration;
 use http::{HeaderName, Method, StatusCode};
 use ipnet::IpNet;
 
-use crate::model::TextMatch;
+use crate::annotations::values;
+use crate::model::{Port, ServicePort, TextMatch};
 
 /// Read from annotations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -50,6 +51,11 @@ impl Policy {
             || self.basic_auth.is_some()
             || self.external_auth.is_some()
     }
+
+    /// See [`service_of_url`].
+    pub fn auth_service(&self, namespace: &str) -> Option<ServicePort> {
+        service_of_url(&self.external_auth.as_ref()?.url, namespace)
+    }
 }
 
 /// The hosts for which plain HTTP is redirected to HTTPS.
@@ -87,6 +93,27 @@ pub struct ExternalAuth {
     pub sign_in: Option<String>,
     /// Copied from its response to the request. A client's values are dropped.
     pub headers: Vec<HeaderName>,
+}
+
+/// The Service that the URL of external authentication certainly names, for a route in `namespace`. `a.b` may also be a host outside the cluster.
+pub fn service_of_url(text: &str, namespace: &str) -> Option<ServicePort> {
+    let url = values::url(text).ok().filter(|_| !text.contains("://$"))?;
+    let host = url.host()?.trim_end_matches('.').to_ascii_lowercase();
+    let (name, namespace) = match host.split('.').collect::<Vec<_>>()[..] {
+        [name] if !name.starts_with('[') => (name, namespace),
+        [name, there, "svc"] | [name, there, "svc", "cluster", "local"] => (name, there),
+        _ => return None,
+    };
+    let usual = if url.scheme_str() == Some("https") {
+        443
+    } else {
+        80
+    };
+    Some(ServicePort {
+        namespace: namespace.into(),
+        name: name.into(),
+        port: Port::Number(url.port_u16().unwrap_or(usual)),
+    })
 }
 
 /// A limit on the rate of requests.

@@ -254,7 +254,10 @@ fn check_requests(facts: &Facts, usage: &Usage, out: &mut Vec<Problem>) {
             (
                 "RequestsUnanswered",
                 "got no response",
-                format!("check the links between nodes, and {}", remedy()),
+                format!(
+                    "check the timeouts of its clients and routes, the links between nodes, and {}",
+                    remedy()
+                ),
             )
         } else {
             ("RequestsFailing", "failed", remedy())

@@ -9,7 +9,7 @@ use euston_knative::eventing::BrokerSettings;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::groups::Group;
-use super::{Facts, usage};
+use super::{Facts, gateways, usage};
 use crate::facts::Server;
 use crate::objects::CLAIM;
 use crate::report::Severity::{self, Failure, Warning};
@@ -24,6 +24,7 @@ pub(super) fn check(facts: &Facts, out: &mut Vec<Problem>) {
     check_databases(facts, out);
     check_events(facts, out);
     check_ingresses(facts, out);
+    gateways::check(facts, out);
     for claim in facts.objects.of(CLAIM) {
         if let Some(full) = claim.condition("VolumeFull", "True") {
             let subject = claim.subject(CLAIM);

@@ -4,6 +4,7 @@
 
 mod applications;
 mod dependencies;
+mod gateways;
 mod groups;
 mod machines;
 mod scope;

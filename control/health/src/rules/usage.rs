@@ -1,11 +1,11 @@
-//! Which workloads depend on a Service, Ingress, Broker, Trigger, claim or database.
+//! Which workloads depend on a Service, Ingress, route, Broker, Trigger, claim or database.
 
 use std::collections::{BTreeSet, HashMap};
 
 use euston_data::names::{Bindings, application_of};
 use k8s_openapi::api::networking::v1::Ingress;
 
-use crate::objects::{CLAIM, Object, Objects, WORKLOADS};
+use crate::objects::{CLAIM, Object, Objects, ROUTES, WORKLOADS};
 use crate::report::Subject;
 
 /// Stands for all databases whose names begin with one application's.
@@ -110,6 +110,22 @@ impl Usage {
                 usage.add(&kind, &name, Subject::new(&namespace, "Service", service))
             });
         }
+        for kind in ROUTES {
+            for Object { metadata, spec, .. } in objects.of(kind) {
+                let backends = spec.rules.iter().flat_map(|rule| &rule.backend_refs);
+                for to in backends.filter(|to| {
+                    to.namespace
+                        .as_ref()
+                        .is_none_or(|there| *there == metadata.namespace)
+                }) {
+                    usage.add(
+                        kind,
+                        &metadata.name,
+                        Subject::new(&metadata.namespace, "Service", &to.name),
+                    );
+                }
+            }
+        }
         for kind in ["Trigger", "PingSource"] {
             for Object { metadata, spec, .. } in objects.of(kind) {
                 if let Some(to) = spec
@@ -137,7 +153,7 @@ impl Usage {
         let users = self.users(subject).iter();
         match subject.kind.as_str() {
             "Deployment" | "StatefulSet" | "DaemonSet" | "Job" => [subject].into(),
-            "Ingress" | "Broker" | "Trigger" | "PingSource" => {
+            "Ingress" | "HTTPRoute" | "GRPCRoute" | "Broker" | "Trigger" | "PingSource" => {
                 users.flat_map(|service| self.users(service)).collect()
             }
             "Database" => {

@@ -211,7 +211,7 @@ mod tests {
         };
         let all = [
             ingress((TLS_ACME, "true"), "a", "shop"),
-            ingress((CERT_MANAGER_ISSUERS[0], "prod"), "b", "shop"),
+            ingress(("cert-manager.io/cluster-issuer", "prod"), "b", "shop"),
             ingress((TLS_ACME, "false"), "c", "shop"),
             ingress((TLS_ACME, "true"), "d", "other"),
         ];

@@ -13,7 +13,7 @@ use crate::message::{self, ClientTls};
 use crate::podnet::PodNet;
 use crate::server::{Slot, boxed, closing, failure, is_last, with_read_timeout};
 use crate::table::{Service, Use};
-use euston_gateway::model::{Socket, Target};
+use euston_gateway::model::{Port, ServicePort, Socket, Target};
 use euston_gateway::policy::HttpsOnly;
 use euston_shares::Tenant;
 use http::uri::{Authority, PathAndQuery};
@@ -199,14 +199,23 @@ impl Connection {
             .await
         {
             Ok(response) => from_backend(response),
-            Err(_)
-                if !entry.is_ingress()
-                    && self.net.table().by_name(&to.namespace, &to.name).is_none() =>
-            {
-                invalid("the route's Service does not exist")
+            Err(_) if !entry.is_ingress() && !self.exists(to) => {
+                invalid("the route's Service or its port does not exist")
             }
             Err(error) => failure(&error),
         }
+    }
+
+    fn exists(&self, to: &ServicePort) -> bool {
+        self.net
+            .table()
+            .by_name(&to.namespace, &to.name)
+            .is_some_and(|service| match to.port {
+                Port::Number(port) => {
+                    service.def.external_name.is_some() || service.port_index(port).is_some()
+                }
+                Port::Name(_) => true,
+            })
     }
 
     /// A LoadBalancer Service may have the gateway's port, either the actual or the standard one.

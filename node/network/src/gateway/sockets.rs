@@ -33,35 +33,48 @@ impl Sockets {
         }
     }
 
-    /// Listens on exactly these, and returns the error of each that cannot be opened. An open one keeps its certificates.
+    /// Listens on exactly these, and returns the error of each that cannot be opened. Each has its certificates, which an open
+    /// one keeps, and the creation time of its oldest Gateway. An older Service takes its port, so call this regularly.
     pub async fn listen(
         &mut self,
-        wanted: &BTreeMap<Socket, Arc<Certificates>>,
+        wanted: &BTreeMap<Socket, (Arc<Certificates>, i64)>,
     ) -> BTreeMap<Socket, io::Error> {
-        let (listeners, mut errors) = (self.shared.net.listeners(), BTreeMap::new());
-        if listeners.is_handed_over() {
+        let (net, mut errors) = (&self.shared.net, BTreeMap::new());
+        if net.listeners().is_handed_over() {
             return errors;
         }
-        self.open.retain(|(socket, address), close| {
-            let is_wanted = wanted.contains_key(socket);
+        let shared = wanted.iter().filter(|(socket, _)| socket.address.is_none());
+        net.table().set_listeners(
+            shared
+                .map(|(socket, (_, created))| (socket.port, *created))
+                .collect(),
+        );
+        let is_free = |(socket, at): &(Socket, SocketAddr)| {
+            socket.address.is_some() || net.table().is_for_listener(*at)
+        };
+        self.open.retain(|key, close| {
+            let is_wanted = wanted.contains_key(&key.0) && is_free(key);
             if !is_wanted {
                 close.cancel();
-                listeners.close(SocketKey {
-                    address: *address,
+                net.listeners().close(SocketKey {
+                    address: key.1,
                     is_udp: false,
                 });
             }
             is_wanted
         });
-        for (socket, certificates) in wanted {
+        for (socket, (certificates, _)) in wanted {
             let own = socket.address.map(|address| vec![address]);
             for address in own.unwrap_or_else(|| self.addresses.clone()) {
                 let key = (*socket, SocketAddr::new(address, socket.port));
-                if !self.open.contains_key(&key) {
-                    match self.open(key, certificates.clone()).await {
-                        Ok(close) => drop(self.open.insert(key, close)),
-                        Err(error) => drop(errors.insert(*socket, error)),
-                    }
+                let opened = match is_free(&key) {
+                    _ if self.open.contains_key(&key) => continue,
+                    true => self.open(key, certificates.clone()).await,
+                    false => Err(io::Error::other("an older Service has this port")),
+                };
+                match opened {
+                    Ok(close) => drop(self.open.insert(key, close)),
+                    Err(error) => drop(errors.insert(*socket, error)),
                 }
             }
         }

@@ -240,6 +240,8 @@ pub struct ServiceTable {
     /// Changed under the writer's lock.
     here: ArcSwap<LocalTopology>,
     own: OnceLock<Own>,
+    /// The ports that Gateways ask for at the node's addresses, with the creation time of each one's oldest.
+    listeners: Mutex<BTreeMap<u16, i64>>,
     index: ArcSwap<Index>,
     writer: Mutex<Writer>,
     /// Counts changes of the set of node ports.
@@ -274,6 +276,7 @@ impl ServiceTable {
         Self {
             here: ArcSwap::from_pointee(here),
             own: OnceLock::new(),
+            listeners: Mutex::default(),
             index: ArcSwap::from_pointee(Index::default()),
             writer: Mutex::new(Writer::default()),
             node_ports: watch::Sender::new(0),

@@ -1,6 +1,7 @@
 //! Assigns the ports of nodes to Services and to pods with a `hostPort`.
 
 use super::{Backend, Hints, PortDef, Service, ServiceDef, ServiceTable, SliceDef, Writer};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -141,6 +142,22 @@ impl ServiceTable {
             addresses: addresses.into(),
             gates: gates.into(),
         });
+    }
+
+    /// Replaces the ports that Gateways ask for, each with a creation time in Unix seconds.
+    pub(crate) fn set_listeners(&self, ports: BTreeMap<u16, i64>) {
+        if std::mem::replace(&mut *self.listeners.lock(), ports.clone()) != ports {
+            self.node_ports.send_modify(|version| *version += 1);
+        }
+    }
+
+    /// Whether a Gateway has a TCP port at an address of this node. Of it and a Service, the older one does.
+    pub(crate) fn is_for_listener(&self, at: SocketAddr) -> bool {
+        let created = self.listeners.lock().get(&at.port()).copied();
+        created.is_some_and(|created| {
+            self.at(at, Use::Connections)
+                .is_none_or(|(service, _)| created < service.def.created)
+        })
     }
 
     /// Every port of nodes in use for connections.

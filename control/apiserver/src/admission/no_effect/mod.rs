@@ -9,7 +9,7 @@ mod tests;
 
 use euston_api::exposure::{SOURCE_RANGES, restricts_service};
 use euston_fields::Tree;
-use euston_gateway::annotations::{self, Defaults};
+use euston_gateway::annotations::{self, Defaults, FORCE_TLS};
 use euston_gateway::api::GROUP as GATEWAY_API;
 use euston_gateway::model::Kind;
 use euston_model::kind::Names;
@@ -19,6 +19,11 @@ use table::{SECTIONS, UNUSED_KINDS, spec};
 
 /// Warnings for one object. Further ones are dropped, because clients limit the size of response headers.
 const WARNINGS_MAX: usize = 32;
+/// By Euston's own clients.
+const WRITTEN_ON_INGRESSES: [&str; 2] = [
+    "euston.dev/acme-solver-for",
+    "euston.dev/project-annotations",
+];
 
 /// The warnings for an object, given as JSON. `cloud` is whether a cloud serves LoadBalancer Services.
 pub fn warnings(names: &Names, namespace: Option<&str>, json: &[u8], cloud: bool) -> Vec<String> {
@@ -132,7 +137,8 @@ fn of_route(kind: Kind, namespace: Option<&str>, object: &Tree<'_>) -> Known {
     let found = all.into_iter().filter_map(|(key, value)| {
         let why = settings.invalid.get(key).map(String::as_str);
         let warning = match annotations::restricts(key, value) {
-            _ if settings.effective.contains(key) => None,
+            _ if settings.effective.contains(key) || WRITTEN_ON_INGRESSES.contains(&key) => None,
+            _ if key == FORCE_TLS => (!["true", "false"].contains(&value)).then(|| "has no effect: must be true or false".to_owned()),
             true => Some(format!(
                 "restricts access, which the built-in gateway cannot enforce, so it responds with 403; {}",
                 why.unwrap_or("restrict access in another way, and remove the annotation")

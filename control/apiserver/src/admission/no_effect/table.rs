@@ -321,6 +321,53 @@ pub(super) const SECTIONS: &[Section] = &[
         ..DEFAULT
     },
     Section {
+        kinds: &[
+            ("networking.k8s.io", "Ingress", ""),
+            (GATEWAY_API, "HTTPRoute", ""),
+            (GATEWAY_API, "GRPCRoute", ""),
+        ],
+        rows: &[(
+            &["metadata.annotations[euston.dev/*]"],
+            "the annotations of an Ingress or a route are force-tls, client-rate-limit, request-size-limit, basic-auth-secret, auth-url, auth-response-headers, compression and access-log",
+        )],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[
+            (GATEWAY_API, "Gateway", ""),
+            (GATEWAY_API, "GatewayClass", ""),
+            ("networking.k8s.io", "IngressClass", ""),
+            ("", "Service", ""),
+        ],
+        rows: &[(
+            &[
+                "metadata.annotations[euston.dev/force-tls]",
+                "metadata.annotations[euston.dev/client-rate-limit]",
+                "metadata.annotations[euston.dev/request-size-limit]",
+                "metadata.annotations[euston.dev/basic-auth-secret]",
+                "metadata.annotations[euston.dev/auth-*]",
+                "metadata.annotations[euston.dev/compression]",
+                "metadata.annotations[euston.dev/access-log]",
+            ],
+            "set it on an Ingress or a route",
+        )],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[
+            (GATEWAY_API, "Gateway", ""),
+            (GATEWAY_API, "GatewayClass", ""),
+        ],
+        rows: &[(
+            &[
+                "metadata.annotations[euston.dev/trusted-proxies]",
+                "metadata.annotations[euston.dev/reserved-hosts]",
+            ],
+            "set it on an IngressClass, where it applies to Gateways too",
+        )],
+        ..DEFAULT
+    },
+    Section {
         kinds: &[("networking.k8s.io", "IngressClass", "")],
         applies: |class| spec(class, "controller") == Some("euston.dev/gateway"),
         rows: &[(&["spec.parameters"], "the gateway has no parameters")],

@@ -42,6 +42,15 @@ fn a_warning_has_the_path_of_the_setting() {
     let ingress = json!({"metadata": {"annotations": {key: "a", "example.com/a": "b"}}});
     let path = format!("metadata.annotations[{key}]");
     check("networking.k8s.io", "Ingress", &ingress, &[&path]);
+    let annotations = json!({"euston.dev/password-secret": "a", "euston.dev/basic-auth-secret": "a", "euston.dev/force-tls": "true"});
+    let (object, group) = (
+        json!({"metadata": {"annotations": annotations}}),
+        "gateway.networking.k8s.io",
+    );
+    let [typo, secret, tls] = ["password-secret", "basic-auth-secret", "force-tls"]
+        .map(|key| format!("metadata.annotations[euston.dev/{key}]"));
+    check(group, "HTTPRoute", &object, &[&typo]);
+    check(group, "Gateway", &object, &[&tls, &secret]);
     let label = "node.kubernetes.io/exclude-from-external-load-balancers";
     let node = json!({"metadata": {"labels": {label: ""}}});
     check("", "Node", &node, &[&format!("metadata.labels[{label}]")]);

@@ -106,7 +106,7 @@ pub(super) fn header_names(text: &str) -> Parsed<Vec<HeaderName>> {
 }
 
 /// Returns the URL with a sample for each variable.
-pub(super) fn url(text: &str) -> Parsed<Uri> {
+pub(crate) fn url(text: &str) -> Parsed<Uri> {
     let mut parts = text.split('$');
     let mut sample = parts.next().unwrap_or_default().to_owned();
     for part in parts {

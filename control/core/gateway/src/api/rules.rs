@@ -63,7 +63,7 @@ pub fn translate<'a>(
         origin: origin.clone(),
         objects,
         patterns: 0,
-        services: Vec::new(),
+        services: Vec::from_iter(origin.policy.auth_service(&origin.precedence.namespace)),
         unresolved: None,
     };
     let (mut rules, mut invalid) = (Vec::new(), Vec::new());

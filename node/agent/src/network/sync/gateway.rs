@@ -131,7 +131,7 @@ impl GatewaySync {
                         consume_budget().await;
                     }
                 }
-                () = sleep_until(retry), if self.sockets.has_failed() => {
+                () = sleep_until(retry), if self.sockets.needs_updates() => {
                     self.sockets.update(&self.gateways, &mut self.secrets).await;
                     retry = Instant::now() + sockets::RETRY;
                 }

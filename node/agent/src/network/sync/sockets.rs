@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 /// The sockets of all Gateways. Beyond a namespace's share, the listeners of its newest Gateways are not opened.
 const SOCKETS_MAX: usize = 256;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Until the next attempt after an error.
+/// Between updates, and until the next attempt after an error.
 pub(super) const RETRY: Duration = Duration::from_secs(2);
 
 pub(super) struct SocketSync {
@@ -34,19 +34,19 @@ pub(super) struct SocketSync {
     open: watch::Sender<Option<String>>,
 }
 
-/// The oldest Gateway decides the protocol of a port.
-fn wanted(gateways: &Gateways) -> BTreeSet<Socket> {
+/// The sockets, each with the creation time of its oldest Gateway, which decides the protocol of a port.
+fn wanted(gateways: &Gateways) -> BTreeMap<Socket, i64> {
     let mut oldest_first = Vec::from_iter(gateways.values());
     oldest_first.sort_by_key(|gateway| &gateway.precedence);
-    let (mut wanted, mut shares) = (BTreeSet::new(), Ledger::new(SOCKETS_MAX, 0));
+    let (mut wanted, mut shares) = (BTreeMap::new(), Ledger::new(SOCKETS_MAX, 0));
     for gateway in oldest_first {
         let tenant = Tenant::namespace(gateway.precedence.namespace.clone());
         for socket in gateway.listeners.iter().flat_map(|one| &one.sockets) {
             let is_taken = [false, true]
                 .iter()
-                .any(|&tls| wanted.contains(&Socket { tls, ..*socket }));
+                .any(|&tls| wanted.contains_key(&Socket { tls, ..*socket }));
             if !socket.is_standard() && !is_taken && shares.try_add(&tenant, 1) {
-                wanted.insert(*socket);
+                wanted.insert(*socket, gateway.precedence.created);
             }
         }
     }
@@ -63,8 +63,14 @@ impl SocketSync {
         }
     }
 
-    pub(super) fn has_failed(&self) -> bool {
+    /// Whether a port may have become free, or have gone to a Service.
+    pub(super) fn needs_updates(&self) -> bool {
         !self.failed.is_empty()
+            || self
+                .open
+                .borrow()
+                .as_ref()
+                .is_some_and(|list| !list.is_empty())
     }
 
     /// A node whose gateway is off opens none.
@@ -72,8 +78,9 @@ impl SocketSync {
         let wanted = wanted(gateways)
             .into_iter()
             .filter(|_| self.ports != [None, None]);
-        let wanted =
-            BTreeMap::from_iter(wanted.map(|socket| (socket, secrets.certificates(socket))));
+        let wanted = BTreeMap::from_iter(
+            wanted.map(|(socket, created)| (socket, (secrets.certificates(socket), created))),
+        );
         let errors = self.sockets.listen(&wanted).await;
         for (socket, error) in errors
             .iter()
