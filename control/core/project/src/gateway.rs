@@ -27,7 +27,6 @@ impl Gateway {
     pub(crate) fn read(keys: &mut Reader) -> Result<Self, Invalid> {
         let url = keys.string("gateway.auth-url", |text| checked(AUTH_URL, text))?;
         let headers = keys.list("gateway.auth-headers", |text| checked(AUTH_HEADERS, text))?;
-        keys.require("gateway.auth-headers", url.is_some(), "requires `auth-url`")?;
         let set = |is_set: bool| is_set.then(|| "true".to_owned());
         let all = [
             (
@@ -63,5 +62,13 @@ impl Gateway {
                 .filter_map(|(key, value)| Some((key, value?)))
                 .collect(),
         })
+    }
+
+    pub(crate) fn check_combinations(&self, keys: &mut Reader) -> Result<(), Invalid> {
+        keys.require(
+            "gateway.auth-headers",
+            self.annotations.contains_key(AUTH_URL),
+            "requires `auth-url`",
+        )
     }
 }

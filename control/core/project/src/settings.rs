@@ -82,6 +82,7 @@ impl Settings {
         };
         keys.reject_unknown()?;
         settings.base.check_combinations(&mut keys)?;
+        settings.gateway.check_combinations(&mut keys)?;
         keys.require(
             "stores.migrations",
             !settings.local_data,
