@@ -23,7 +23,10 @@ pub async fn respond(mut request: Request) -> Reply {
     let mut headers = BTreeMap::<_, Vec<_>>::new();
     for (name, value) in request.headers() {
         let value = String::from_utf8_lossy(value.as_bytes());
-        headers.entry(capitalized(name.as_str())).or_default().push(value);
+        headers
+            .entry(capitalized(name.as_str()))
+            .or_default()
+            .push(value);
     }
     let description = json!({
         "path": target(&request),
