@@ -145,10 +145,17 @@ def compare(options: Options, scratch: Path, pid: int, https: int, node_port: st
         print(f"| {name} | {rate:,.0f} | {cpu:.1f} | {switches:.2f} |", flush=True)
 
 
+def own(number: int) -> tuple[str, str]:
+    return f"r{number}.test", "/"
+
+
+def shared(number: int) -> tuple[str, str]:
+    return "shared.test", f"/r{number}"
+
+
 def add_routes(options: Options, api: Api, port: int) -> None:
     """Half of the routes have their own host, and half share one."""
     client = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
-    own, shared = (lambda n: (f"r{n}.test", "/")), (lambda n: ("shared.test", f"/r{n}"))
     for number in range(options.routes):
         api.route(f"r{number}", *(own if number % 2 else shared)(number))
     time.sleep(10)
