@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::ensure;
 use euston_gateway::annotations::{
-    AUTH_URL, BASIC_AUTH_SECRET, CLIENT_RATE_LIMIT, FORCE_TLS, NGINX, REQUEST_SIZE_LIMIT,
+    AUTH_URL, BASIC_AUTH_SECRET, CLIENT_RATE_LIMIT, FORCE_TLS, FROM_PROJECT, NGINX,
+    REQUEST_SIZE_LIMIT,
 };
 use euston_gateway::policy::service_of_url;
 use serde_json::Value;
@@ -12,8 +13,6 @@ use serde_json::Value;
 use super::args::DeployArgs;
 use super::json::text;
 
-/// Annotation on an Ingress: the keys of those that `euston.toml` has set. Others are the user's, and stay.
-pub(super) const FROM_PROJECT: &str = "euston.dev/project-annotations";
 /// A node port would bypass these.
 const PROTECTIONS: [&str; 5] = [
     BASIC_AUTH_SECRET,

@@ -9,10 +9,11 @@ use euston_api::scaling::{
     REPLICAS_MAX, REPLICAS_MIN, REQUESTS_PER_POD, SANDBOX_REQUESTS, SCALE_TO_ZERO,
 };
 use euston_data::names::{APPLICATION_ANNOTATION, LOCAL_ANNOTATION, SHARED_ANNOTATION};
+use euston_gateway::annotations::FROM_PROJECT;
 use euston_spin::{PREFIX_ANNOTATION, SCOPE_ANNOTATION};
 use serde_json::{Value, json};
 
-use super::gateway::{FROM_PROJECT, project_keys};
+use super::gateway::project_keys;
 use super::json::{items, text};
 
 /// Annotations of the objects that flags set, and those that only `euston.toml` sets.

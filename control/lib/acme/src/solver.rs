@@ -1,13 +1,11 @@
 //! The temporary Ingress whose paths are the challenges of one order. Gateways respond with the name of the backend.
 
 use euston_api::ingress::{ACME_CHALLENGE_GROUP, ACME_CHALLENGE_KIND, CLASS};
+use euston_gateway::annotations::SOLVER_FOR;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::networking::v1::Ingress;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-
-/// Annotation on a solver: the Secret that its order is for.
-const SOLVER_FOR: &str = "euston.dev/acme-solver-for";
 
 pub(crate) struct Challenge {
     pub(crate) host: String,

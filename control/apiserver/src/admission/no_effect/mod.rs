@@ -9,7 +9,7 @@ mod tests;
 
 use euston_api::exposure::{SOURCE_RANGES, restricts_service};
 use euston_fields::Tree;
-use euston_gateway::annotations::{self, Defaults, FORCE_TLS};
+use euston_gateway::annotations::{self, Defaults, FORCE_TLS, FROM_PROJECT, SOLVER_FOR};
 use euston_gateway::api::GROUP as GATEWAY_API;
 use euston_gateway::model::Kind;
 use euston_model::kind::Names;
@@ -20,10 +20,7 @@ use table::{SECTIONS, UNUSED_KINDS, spec};
 /// Warnings for one object. Further ones are dropped, because clients limit the size of response headers.
 const WARNINGS_MAX: usize = 32;
 /// By Euston's own clients.
-const WRITTEN_ON_INGRESSES: [&str; 2] = [
-    "euston.dev/acme-solver-for",
-    "euston.dev/project-annotations",
-];
+const WRITTEN_ON_INGRESSES: [&str; 2] = [SOLVER_FOR, FROM_PROJECT];
 
 /// The warnings for an object, given as JSON. `cloud` is whether a cloud serves LoadBalancer Services.
 pub fn warnings(names: &Names, namespace: Option<&str>, json: &[u8], cloud: bool) -> Vec<String> {

@@ -32,6 +32,10 @@ pub const AUTH_HEADERS: &str = "euston.dev/auth-response-headers";
 pub const COMPRESSION: &str = "euston.dev/compression";
 /// `true` logs requests.
 pub const ACCESS_LOG: &str = "euston.dev/access-log";
+/// Written by `euston deploy`: the keys of the annotations that `euston.toml` has set. Others are the user's, and stay.
+pub const FROM_PROJECT: &str = "euston.dev/project-annotations";
+/// Written on an ACME solver: the Secret that its order is for.
+pub const SOLVER_FOR: &str = "euston.dev/acme-solver-for";
 /// `false` has the effect of [`FORCE_TLS`].
 const ALLOW_HTTP: &str = "kubernetes.io/ingress.allow-http";
 

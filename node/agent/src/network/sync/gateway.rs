@@ -15,6 +15,7 @@ use euston_gateway::model::{Kind, RouteSet, Socket};
 use euston_gateway::{class, ingress};
 use euston_network::Routes;
 use euston_network::internal::RouteKey;
+use k8s_openapi::Metadata;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,6 +54,10 @@ fn keys(kind: Kind, keys: impl IntoIterator<Item = ObjectKey>) -> Vec<RouteKey> 
     keys.into_iter()
         .map(|key| (kind, key.namespace, key.name))
         .collect()
+}
+
+fn all_keys(kind: Kind, all: &[Arc<impl Metadata<Ty = ObjectMeta>>]) -> Vec<RouteKey> {
+    keys(kind, all.iter().map(|one| ObjectKey::of(one.metadata())))
 }
 
 /// The routes that name one of these Gateways.
@@ -218,27 +223,9 @@ impl GatewaySync {
         let (all, mut found) = (&self.informers, Vec::new());
         for &kind in kinds {
             found.extend(match kind {
-                Kind::Ingress => keys(
-                    kind,
-                    all.ingresses
-                        .list()
-                        .iter()
-                        .map(|one| ObjectKey::of(&one.metadata)),
-                ),
-                Kind::HttpRoute => keys(
-                    kind,
-                    all.http_routes
-                        .list()
-                        .iter()
-                        .map(|one| ObjectKey::of(&one.metadata)),
-                ),
-                Kind::GrpcRoute => keys(
-                    kind,
-                    all.grpc_routes
-                        .list()
-                        .iter()
-                        .map(|one| ObjectKey::of(&one.metadata)),
-                ),
+                Kind::Ingress => all_keys(kind, &all.ingresses.list()),
+                Kind::HttpRoute => all_keys(kind, &all.http_routes.list()),
+                Kind::GrpcRoute => all_keys(kind, &all.grpc_routes.list()),
             });
         }
         found.retain(|(_, namespace, _)| affected(namespace));

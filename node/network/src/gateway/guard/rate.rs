@@ -76,7 +76,7 @@ impl Limiter {
         {
             return Ok(None);
         }
-        // A changed limit starts anew.
+        // The key includes the limit, so changing a limit resets its counters.
         let key = |rate: Option<&Rate>| {
             let limit = rate.map(|rate| (rate.interval, rate.burst));
             self.hasher
