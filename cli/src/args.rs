@@ -54,7 +54,7 @@ pub(crate) enum Command {
     New(NewArgs),
     /// Write the euston.toml of an existing project, and list what it must change
     Init(InitArgs),
-    /// Push a .wasm file or a built Spin project, run it and print its URL
+    /// Build and push a project, or push a .wasm file; run it and print its URL
     Deploy(Box<DeployArgs>),
     /// List, inspect, scale, roll back and delete applications, and read their logs
     App(AppArgs),

@@ -34,8 +34,9 @@ fn markdown(root: Command) -> String {
         Generated with `euston manual > docs/reference/cli.md`. The options of a command also apply to its subcommands.\n"
         .to_owned();
     // `dev` comes first, but has only some of the server's options.
+    let globals = global_options(&root);
     let server = root.find_subcommand("server");
-    let server = server.map(|server| ("euston server".to_owned(), arguments(server, &[])));
+    let server = server.map(|server| ("euston server".to_owned(), arguments(server, &globals)));
     section(&mut page, &mut root, &[], &mut Vec::from_iter(server));
     page
 }
@@ -81,11 +82,15 @@ fn section(
     if let Some(examples) = command.get_after_help() {
         *page += &format!("\n```text\n{examples}\n```\n");
     }
-    let globals = command.get_arguments().filter(|arg| arg.is_global_set());
-    let globals: Vec<clap::Id> = globals.map(|arg| arg.get_id().clone()).collect();
+    let globals = global_options(command);
     for subcommand in command.get_subcommands_mut() {
         section(page, subcommand, &globals, listed);
     }
+}
+
+fn global_options(command: &Command) -> Vec<clap::Id> {
+    let globals = command.get_arguments().filter(|arg| arg.is_global_set());
+    globals.map(|arg| arg.get_id().clone()).collect()
 }
 
 fn arguments(command: &Command, inherited: &[clap::Id]) -> Vec<Row> {

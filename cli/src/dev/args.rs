@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::example::Example;
 use crate::acme::AcmeArgs;
 use crate::api_options::ApiArgs;
 use crate::cloud::CloudArgs;
@@ -22,6 +23,9 @@ pub(super) const NODES_MAX: u8 = 100;
 pub(crate) struct DevArgs {
     #[command(flatten)]
     pub(crate) config: ConfigFile,
+    /// Run an example that the packages include
+    #[arg(long, value_enum, value_name = "NAME")]
+    pub(crate) example: Option<Example>,
     /// Apply this manifest and wait until its Deployments are available: a YAML or JSON file, a directory, a URL, or
     /// `-` for standard input; may be repeated
     #[arg(short, long = "filename", value_name = "FILE")]

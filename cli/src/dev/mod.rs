@@ -3,6 +3,7 @@
 pub(crate) mod args;
 mod boot;
 mod cloud;
+mod example;
 mod manifest;
 mod nodes;
 mod rollout;
@@ -30,7 +31,13 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// When it cannot start, a manifest cannot be applied, or a part fails.
-pub(crate) async fn run(args: DevArgs, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(mut args: DevArgs, format: Format) -> anyhow::Result<()> {
+    if let Some(example) = args.example {
+        // First, so that the user's images and manifests can replace the example's.
+        let files = example.installed()?;
+        args.filename.insert(0, files.manifest);
+        args.image.splice(..0, files.images);
+    }
     // Before signals are handled, so that Ctrl-C ends a read from standard input.
     let manifests = manifest::read_all(&args.filename, args.recursive).await?;
     args.images.providers()?;

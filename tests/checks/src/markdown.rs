@@ -7,6 +7,8 @@ pub struct Block {
     pub language: String,
     /// The lines between the fences.
     pub text: String,
+    /// The one-line HTML comments between the previous block and this one, which say how it is tested.
+    pub notes: Vec<String>,
 }
 
 /// The parts of a page that are checked.
@@ -28,6 +30,7 @@ impl Page {
         let mut page = Self::default();
         let mut prose = String::new();
         let mut open: Option<Block> = None;
+        let mut notes = Vec::new();
         for line in text.lines() {
             match (line.trim_start().strip_prefix("```"), &mut open) {
                 (Some(_), Some(_)) => page.blocks.extend(open.take()),
@@ -35,9 +38,14 @@ impl Page {
                     open = Some(Block {
                         language: language.to_owned(),
                         text: String::new(),
+                        notes: std::mem::take(&mut notes),
                     });
                 }
                 (None, Some(block)) => block.text.extend([line, "\n"]),
+                (None, None) if line.trim_start().starts_with("<!--") => {
+                    let note = line.trim().trim_start_matches("<!--");
+                    notes.push(note.trim_end_matches("-->").trim().to_owned());
+                }
                 (None, None) => {
                     if line.starts_with('#') {
                         page.add_heading(line.trim_start_matches('#').trim());
@@ -47,6 +55,7 @@ impl Page {
             }
         }
         assert_eq!(open, None, "a code block is not closed");
+        assert!(notes.is_empty(), "no code block follows {notes:?}");
         // By paragraph, so that a stray backtick does not affect the rest of the page.
         for paragraph in prose.split("\n\n") {
             for (index, part) in paragraph.split('`').enumerate() {
@@ -83,11 +92,12 @@ impl Page {
 fn code_is_not_taken_for_headings_or_links() {
     let page = Page::parse(
         "# A server's `--port`\n\nSee [`b`](b.md#c) and `[x](y)`.\n\n\
-         ```sh\n# [no](link)\n```\n\n## Limits\n## Limits\n",
+         <!-- fails -->\n```sh\n# [no](link)\n```\n\n## Limits\n## Limits\n",
     );
     assert_eq!(page.anchors, ["a-servers---port", "limits", "limits-1"]);
     assert_eq!(page.links, ["b.md#c"]);
     assert_eq!(page.spans, ["--port", "b", "[x](y)"]);
     assert_eq!(page.blocks[0].language, "sh");
+    assert_eq!(page.blocks[0].notes, ["fails"]);
     assert_eq!(page.blocks[0].text, "# [no](link)\n");
 }

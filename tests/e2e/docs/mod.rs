@@ -1,6 +1,78 @@
-//! The manual agrees with the binary.
+//! The manual's examples work as written.
 
-mod quick_start;
+mod steps;
+mod terminal;
+
+use std::path::PathBuf;
 
 pub use euston_checks::markdown;
 pub use euston_checks::repository::read;
+pub use terminal::Terminal;
+
+/// The directory of the binary under test, or of the one that `EUSTON` names.
+fn bin() -> PathBuf {
+    let binary = std::env::var_os("EUSTON").map_or_else(crate::cluster::binary, PathBuf::from);
+    binary.parent().unwrap().to_owned()
+}
+
+macro_rules! pages {
+    ($($name:ident: $page:literal,)*) => {$(
+        #[test]
+        fn $name() {
+            Terminal::in_clone(&bin()).follow($page);
+        }
+    )*};
+}
+
+pages! {
+    apps: "guides/apps",
+    dashboard: "guides/dashboard",
+    data: "guides/data",
+    databases: "guides/databases",
+    deploy: "guides/deploy",
+    events: "guides/events",
+    gateway: "guides/gateway",
+    https: "guides/https",
+    images: "guides/images",
+    ingress_nginx: "guides/ingress-nginx",
+    install: "guides/install",
+    keyvalue: "guides/keyvalue",
+    knative: "guides/knative",
+    languages: "guides/languages",
+    migrations: "guides/migrations",
+    network: "guides/network",
+    protect: "guides/protect",
+    python: "guides/python",
+    quick_start: "guides/quick-start",
+    rust: "guides/rust",
+    scale_to_zero: "guides/scale-to-zero",
+    scheduling: "guides/scheduling",
+    spin: "guides/spin",
+    spinkube: "guides/spinkube",
+    static_sites: "guides/static",
+    typescript: "guides/typescript",
+    undo: "guides/undo",
+    volumes: "guides/volumes",
+    workers: "guides/workers",
+    workloads: "guides/workloads",
+    kubectl: "guides/kubectl",
+    ci: "guides/ci",
+    tutorial: "guides/tutorial",
+    servers: "operations/servers",
+    status: "operations/status",
+    backup: "operations/backup",
+    authentication: "operations/authentication",
+    audit: "operations/audit",
+    encryption: "operations/encryption",
+    pod_policies: "operations/pod-policies",
+    monitoring: "operations/monitoring",
+    fairness: "operations/fairness",
+    certificates: "operations/certificates",
+    members: "operations/members",
+    nodes: "operations/nodes",
+    tracing: "operations/tracing",
+    configuration: "operations/configuration",
+    store: "operations/store",
+    cloud: "operations/cloud",
+    repair: "operations/repair",
+}
