@@ -9,5 +9,6 @@ for pair in age:age cc:build-essential curl:curl git:git ip:iproute2 kill:procps
 done
 command -v chromium chromium-browser google-chrome >/dev/null || packages+=(chromium)
 compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || packages+=(libfaketime)
+[[ -d /usr/share/ca-certificates/mozilla ]] || packages+=(ca-certificates)
 python3 -c 'import ensurepip, pip' 2>/dev/null || packages+=(python3-pip python3-venv)
 echo "${packages[*]}"

@@ -1,40 +1,50 @@
 #!/usr/bin/env bash
-# Builds a tarball, a Debian package and their checksums for Linux. See docs/guides/install.md.
-set -euo pipefail
-umask 022
+# Builds the packages for Linux, their checksums and install.sh. See docs/guides/install.md.
+# shellcheck source=cli/packaging/common.sh
+. "$(dirname "$0")/common.sh"
 
 usage() {
-    echo "usage: $0 [--target TRIPLE] [--binary FILE] [--runner COMMAND] [--out DIR]
+    echo "usage: $0 [OPTIONS]
 
-  --target  x86_64-unknown-linux-gnu or aarch64-unknown-linux-gnu [default: this machine]
-  --binary  Package this file instead of building a release binary
-  --runner  Command that runs a binary of another architecture, as in 'qemu-aarch64 -L /usr/aarch64-linux-gnu'
-  --out     Output directory [default: target/packages]"
-}
+Builds a tarball with install.sh, a Debian package, a Python wheel and an OCI image.
 
-fail() {
-    echo "error: $*" >&2
-    exit 2
+  --target TRIPLE      x86_64-unknown-linux-gnu or aarch64-unknown-linux-gnu [default: this machine]
+  --binary FILE        Package this file instead of building a release binary
+  --guests DIR         Take the shop's guests from this directory instead of building them
+  --runner COMMAND     Runs a binary of another architecture, as in 'qemu-aarch64 -L /usr/aarch64-linux-gnu'
+  --max-glibc VERSION  Fail if the binary needs a newer glibc than this, as in 2.28
+  --release-url URL    Where install.sh downloads the tarball if it is not in the script's directory
+  --no-image           Omit the image, which needs Debian or Ubuntu on the target's architecture
+  --no-compression     Build larger packages faster
+  --out DIR            Output directory [default: target/packages]"
 }
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
 files=$root/cli/packaging
 target_dir=${CARGO_TARGET_DIR:-$root/target}
 host=$(rustc --print host-tuple)
-target=$host binary='' runner=() out=$target_dir/packages
+target=$host binary='' guests='' runner=() max_glibc='' release_url='' image=true out=$target_dir/packages
+export COMPRESSION_LEVEL=6
 while (($#)); do
-    case $1 in
+    option=$1
+    shift
+    case $option in
     -h | --help) usage && exit ;;
-    --target | --binary | --runner | --out) (($# > 1)) || fail "$1 needs a value" ;;
-    *) fail "unknown argument $1; see --help" ;;
+    --no-image) image=false && continue ;;
+    --no-compression) COMPRESSION_LEVEL=0 && continue ;;
+    --target | --binary | --guests | --runner | --max-glibc | --release-url | --out) [[ -n ${1:-} ]] || fail "$option needs a value" ;;
+    *) fail "unknown argument $option; see --help" ;;
     esac
-    case $1 in
-    --target) target=$2 ;;
-    --binary) binary=$2 ;;
-    --runner) read -ra runner <<<"$2" ;;
-    --out) out=$2 ;;
+    case $option in
+    --target) target=$1 ;;
+    --binary) binary=$1 ;;
+    --guests) guests=$1 ;;
+    --runner) read -ra runner <<<"$1" ;;
+    --max-glibc) max_glibc=$1 ;;
+    --release-url) release_url=$1 ;;
+    --out) out=$1 ;;
     esac
-    shift 2
+    shift
 done
 
 case $target in
@@ -42,115 +52,100 @@ x86_64-unknown-linux-gnu) architecture=amd64 machine=X86-64 ;;
 aarch64-unknown-linux-gnu) architecture=arm64 machine=AArch64 ;;
 *) fail "there are no packages for $target; use cargo install" ;;
 esac
+[[ $max_glibc =~ ^(2\.[0-9]+)?$ ]] || fail "--max-glibc must be a version such as 2.28"
+[[ $release_url =~ ^(https?://[[:alnum:]._~:/%+-]+)?$ ]] || fail "--release-url must be an HTTP or HTTPS URL without a query or credentials"
+[[ -z $binary || -f $binary ]] || fail "--binary $binary is not a file"
 [[ $target == "$host" || ${#runner[@]} -gt 0 ]] || fail "$target needs --runner, to generate man pages and completions"
-for tool in dpkg-deb readelf; do
-    command -v "$tool" >/dev/null || fail "$tool is missing; install dpkg and binutils"
+for tool in dpkg-deb readelf python3; do
+    command -v "$tool" >/dev/null || fail "$tool is missing; install dpkg, binutils and python3"
 done
+if $image; then
+    [[ $target == "$host" ]] || fail "the image contains this machine's glibc; pass --no-image for $target"
+    [[ -d /usr/share/ca-certificates/mozilla ]] || fail "the image needs Debian's or Ubuntu's ca-certificates; install it, or pass --no-image"
+fi
 
-cargo=(--locked --manifest-path "$root/Cargo.toml" --package euston)
+cargo=(--manifest-path "$root/Cargo.toml" --package euston)
 if [[ -z $binary && $target == "$host" ]]; then
-    cargo build --release "${cargo[@]}" --target-dir "$target_dir"
+    cargo build --locked --release "${cargo[@]}" --target-dir "$target_dir"
     binary=$target_dir/release/euston
 elif [[ -z $binary ]]; then
-    cargo build --release "${cargo[@]}" --target-dir "$target_dir" --target "$target"
+    cargo build --locked --release "${cargo[@]}" --target-dir "$target_dir" --target "$target"
     binary=$target_dir/$target/release/euston
 fi
-[[ $(LC_ALL=C readelf --file-header "$binary") == *"$machine"* ]] || fail "$binary is not a program for $target"
+elf=$(LC_ALL=C readelf --file-header --dynamic --version-info "$binary")
+[[ $elf == *"$machine"* ]] || fail "$binary is not a program for $target"
+
+# The wheel's tag, the Debian package's dependencies and the image provide only glibc and libgcc_s.
+if others=$(grep -F '(NEEDED)' <<<"$elf" | grep -Ev '\[(ld-linux[^.]*|lib(c|dl|gcc_s|m|pthread|rt|util))\.so'); then
+    fail "$binary needs libraries that the packages do not provide: $others"
+fi
+# Rust's standard library needs glibc 2.17, and packed relocations need 2.36.
+glibc=$(grep -o 'GLIBC_[0-9]\+\.[0-9]\+' <<<"GLIBC_2.17 ${elf/(RELR)/GLIBC_2.36}" | sort -V | tail -n 1)
+glibc=${glibc#GLIBC_}
+[[ -z $max_glibc ]] || ((${glibc#2.} <= ${max_glibc#2.})) || fail "$binary needs glibc $glibc, and --max-glibc is $max_glibc"
+
+shop=(backend frontend packer)
+if [[ -z $guests ]]; then
+    "$root/wasm-examples/build.sh" "${shop[@]}" >&2
+    guests=$root/wasm-examples/dist
+fi
 
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
-install -D "$binary" "$stage/tree/bin/euston"
+# The files of an installation, relative to its prefix.
+tree=$stage/tree
+share=$tree/share
+install -D "$binary" "$tree/bin/euston"
 euston() {
-    "${runner[@]}" "$stage/tree/bin/euston" "$@"
+    "${runner[@]}" "$tree/bin/euston" "$@"
 }
 version=$(euston --version)
 version=${version#euston }
-# File times in both archives, so that the same inputs give the same bytes.
+# File times in all archives, so that the same inputs give the same bytes.
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$root" log -1 --format=%ct 2>/dev/null || date +%s)}
 export SOURCE_DATE_EPOCH
 
-# Prints the licence of each crate in the binary, with the texts that the crate ships.
-third_party_licenses() {
-    cargo tree "${cargo[@]}" --target "$target" --edges normal,no-proc-macro --prefix none --format '{p}|{l}' |
-        sed 's/ (\*)$//' | grep -v ' (/' | LC_ALL=C sort -u |
-        while IFS='|' read -r package license; do
-            printf '\n==== %s: %s\n\n' "$package" "$license"
-            for source in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/"${package/ v/-}"; do
-                [[ -d $source ]] || continue
-                find "$source" -maxdepth 1 -type f -iregex '.*/\(licen[cs]e\|copying\|notice\)[^/]*' -print0 |
-                    LC_ALL=C sort -z | xargs -0 -r cat
-                break
-            done
-        done
-}
-
-# The files that both archives have, relative to the installation prefix.
-share=$stage/tree/share
 mkdir -p "$share"/{bash-completion/completions,fish/vendor_completions.d,zsh/site-functions}
 euston completion bash >"$share/bash-completion/completions/euston"
 euston completion fish >"$share/fish/vendor_completions.d/euston.fish"
 euston completion zsh >"$share/zsh/site-functions/_euston"
 euston manual --man "$share/man/man1"
 install -Dm644 -t "$share/doc/euston" "$root"/{LICENSE,NOTICE}
-third_party_licenses >"$share/doc/euston/THIRD-PARTY-LICENSES"
-gzip -9n "$share"/man/man1/* "$share/doc/euston/THIRD-PARTY-LICENSES"
 install -Dm644 -t "$share/doc/euston/prometheus" "$files"/prometheus/*
 install -Dm644 -t "$share/euston" "$files"/{server,agent}.yaml
 install -Dm755 "$root/control/cloud/aws/euston_cloud_aws.py" "$share/euston/euston-cloud-aws"
-install -Dm644 -t "$stage/tree/lib/systemd/system" "$files"/euston-{server,agent}.service
+install -Dm644 -t "$tree/lib/systemd/system" "$files"/euston-{server,agent}.service
+# `euston dev --example shop` reads this directory.
+install -Dm644 -t "$share/euston/examples/shop" "$root/wasm-examples/shop.yaml"
+for guest in "${shop[@]}"; do
+    install -m644 -t "$share/euston/examples/shop" "$guests/$guest.wasm"
+done
+{
+    echo "Crates in the euston binary"
+    "$files/licenses.sh" "${cargo[@]}" --target "$target"
+    printf '\n\nCrates in the guests of the example shop\n'
+    "$files/licenses.sh" --manifest-path "$root/wasm-examples/Cargo.toml" "${shop[@]/#/--package=}" --target wasm32-wasip2
+} >"$share/doc/euston/THIRD-PARTY-LICENSES"
+gzip -9n "$share"/man/man1/* "$share/doc/euston/THIRD-PARTY-LICENSES"
+
+# Nothing reaches the output directory until all packages are complete.
+packages=$stage/packages
+mkdir "$packages"
+name=euston-$version-$target
+archive --directory "$stage" --transform "s/^tree/$name/" tree | compress >"$packages/$name.tar.gz"
+sed -e "s|^version=''|version='$version'|" -e "s|^release_url=''|release_url='$release_url'|" "$files/install.sh" >"$packages/install.sh"
+chmod +x "$packages/install.sh"
+python3 "$files/build_wheel.py" "$tree" "$version" "manylinux_${glibc/./_}_${target%%-*}" "$packages"
+"$files/build-deb.sh" "$tree" "$version" "$architecture" "$glibc" "$packages/euston_${version}_$architecture.deb"
+if $image; then
+    "$files/build-image.sh" "$tree" "$version" "$architecture" "$packages/euston-$version-$architecture.oci.tar"
+fi
 
 mkdir -p "$out"
-name=euston-$version-$target
-tar --create --directory "$stage" --transform "s/^tree/$name/" --sort=name --owner=0 --group=0 --numeric-owner \
-    --mtime="@$SOURCE_DATE_EPOCH" tree | gzip -n >"$out/$name.tar.gz"
-
-deb=$stage/deb
-mkdir -p "$deb"/{DEBIAN,etc/euston}
-mv "$stage/tree/lib" "$deb/lib"
-mv "$share"/euston/*.yaml "$deb/etc/euston"
-# Version 0.1.0 installed the provider here.
-ln -s /usr/share/euston/euston-cloud-aws "$deb/etc/euston/euston-cloud-aws"
-mv "$share/zsh/site-functions" "$share/zsh/vendor-completions"
-rm "$share/doc/euston/LICENSE"
-{
-    cat "$root/NOTICE"
-    printf '\nEuston is licensed under the Apache License 2.0: /usr/share/common-licenses/Apache-2.0.\n'
-} >"$share/doc/euston/copyright"
-maintainer=${EUSTON_MAINTAINER:-Euston maintainers <euston@example.org>}
-gzip -9n <"$root/CHANGELOG.md" >"$share/doc/euston/NEWS.gz"
-gzip -9n >"$share/doc/euston/changelog.gz" <<EOF
-euston (${version/-/\~}) stable; urgency=medium
-
-  * The changes of each release are in NEWS.gz.
-
- -- $maintainer  $(date --utc --rfc-email --date "@$SOURCE_DATE_EPOCH")
-EOF
-mv "$stage/tree" "$deb/usr"
-install -t "$deb/DEBIAN" "$files"/debian/{postinst,prerm,postrm}
-printf '/etc/euston/%s.yaml\n' agent server >"$deb/DEBIAN/conffiles"
-(cd "$deb" && find lib usr -type f -print0 | LC_ALL=C sort -z | xargs -0 md5sum >DEBIAN/md5sums)
-# Packed relocations need glibc 2.36.
-glibc=$(readelf --version-info "$deb/usr/bin/euston" | sed 's/GLIBC_ABI_DT_RELR/GLIBC_2.36/' | grep -o 'GLIBC_[0-9.]\+' | sort -V | tail -n 1)
-cat >"$deb/DEBIAN/control" <<EOF
-Package: euston
-Version: ${version/-/\~}
-Architecture: $architecture
-Maintainer: $maintainer
-Installed-Size: $(du -sk --apparent-size "$deb" | cut -f 1)
-Depends: libc6 (>= ${glibc#GLIBC_}), libgcc-s1, passwd
-Recommends: ca-certificates
-Suggests: python3, python3-boto3
-Section: admin
-Priority: optional
-Description: Kubernetes for WebAssembly
- A Raft-replicated control plane that schedules pods of Wasm programs onto
- nodes, which run them in wasmtime sandboxes. It is one binary, and works
- with stock kubectl and Helm.
-EOF
-package=euston_${version}_$architecture.deb
-dpkg-deb --root-owner-group --build "$deb" "$out/$package" >/dev/null
-
-for file in "$name.tar.gz" "$package"; do
-    (cd "$out" && sha256sum "$file" >"$file.sha256")
+for path in "$packages"/*; do
+    file=${path##*/}
+    checksum=$(digest <"$path")
+    echo "$checksum  $file" >"$path.sha256"
+    mv "$path" "$path.sha256" "$out"
     echo "$out/$file"
 done

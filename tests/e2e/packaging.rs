@@ -1,4 +1,4 @@
-//! The tarball and the Debian package, built from the test binary and used outside the checkout.
+//! The packages, built from the test binary and used outside the checkout.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -10,9 +10,6 @@ fn sh(dir: &Path, script: &str) -> Output {
         .current_dir(dir)
         .env("REPO", Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
         .env("EUSTON", env!("CARGO_BIN_EXE_euston"))
-        // Compressing an unoptimised binary would take minutes.
-        .env("DPKG_DEB_COMPRESSOR_TYPE", "none")
-        .env("GZIP", "-1")
         .output()
         .unwrap()
 }
@@ -24,32 +21,59 @@ fn stdout(dir: &Path, script: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
+/// Runs a script that must fail with `message`.
+fn refused(dir: &Path, script: &str, message: &str) {
+    let output = sh(dir, script);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success(), "{script}: {stderr}");
+    assert!(stderr.contains(message), "{script}: {stderr}");
+}
+
 #[test]
-fn both_packages_are_complete_and_deploy_an_application() {
+fn the_packages_are_complete_and_deploy_an_application() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path();
-    if !sh(
-        dir,
-        "command -v dpkg-deb && command -v readelf && command -v curl",
-    )
-    .status
-    .success()
-    {
-        return test_support::missing("dpkg-deb, readelf and curl");
+    let tools = "command -v dpkg-deb; command -v readelf; command -v curl; python3 -m pip --version
+        test -d /usr/share/ca-certificates/mozilla";
+    if !sh(dir, tools).status.success() {
+        return test_support::missing("dpkg-deb, binutils, curl, pip and ca-certificates");
     }
     stdout(
         dir,
-        r#""$REPO/cli/packaging/build.sh" --binary "$EUSTON" --out ."#,
+        r#"strip -o euston "$EUSTON"
+        "$REPO/cli/packaging/build.sh" --binary euston --guests "$REPO/wasm-examples/dist" --no-compression --out .
+        for file in *.tar.gz *.deb *.whl *.oci.tar; do grep -Eqx "[0-9a-f]{64}  $file" "$file.sha256"; done
+        sha256sum --check install.sh.sha256
+        sh install.sh --prefix prefix"#,
     );
-    let verified = stdout(dir, "LC_ALL=C sha256sum --check *.sha256");
-    assert_eq!(verified.matches(": OK").count(), 2, "{verified}");
-
+    check_tarball_and_debian_package(dir);
+    check_wheel(dir);
+    check_image(dir);
+    for prefix in ["prefix", "deb/usr", "venv", "rootfs/usr"] {
+        let script = format!(
+            r#"cmp euston {prefix}/bin/euston
+            cd {prefix}/share/euston/examples/shop
+            cmp shop.yaml "$REPO/wasm-examples/shop.yaml"
+            for guest in backend frontend packer; do cmp $guest.wasm "$REPO/wasm-examples/dist/$guest.wasm"; done"#
+        );
+        stdout(dir, &script);
+    }
     stdout(
         dir,
-        "mkdir tar; tar -xzf *.tar.gz --strip-components=1 -C tar; dpkg-deb -x *.deb deb",
+        "rm -r euston deb venv rootfs image *.tar.gz *.deb *.whl *.oci.tar",
     );
+
+    let response = stdout(
+        dir,
+        r#"API_PORT=19900 AGENT_PORT=19901 HOME=$PWD \
+            "$REPO/cli/packaging/smoke-test.sh" "$REPO/wasm-examples/dist/hello.wasm" prefix/bin/euston"#,
+    );
+    assert!(response.to_lowercase().starts_with("hello"), "{response}");
+}
+
+fn check_tarball_and_debian_package(dir: &Path) {
+    stdout(dir, "dpkg-deb -x *.deb deb");
     for (file, in_deb) in [
-        ("bin/euston", "usr/"),
         ("lib/systemd/system/euston-agent.service", ""),
         ("lib/systemd/system/euston-server.service", ""),
         ("share/bash-completion/completions/euston", "usr/"),
@@ -61,7 +85,7 @@ fn both_packages_are_complete_and_deploy_an_application() {
     ] {
         stdout(
             dir,
-            &format!("test -s tar/{file}; cmp tar/{file} deb/{in_deb}{file}"),
+            &format!("test -s prefix/{file}; cmp prefix/{file} deb/{in_deb}{file}"),
         );
     }
     let released = stdout(dir, "readlink deb/etc/euston/euston-cloud-aws");
@@ -73,8 +97,9 @@ fn both_packages_are_complete_and_deploy_an_application() {
         stdout(dir, "cd deb; find etc -type f -printf '/%p\\n' | sort"),
         stdout(dir, "dpkg-deb --info *.deb conffiles")
     );
-    let licenses = stdout(dir, "gzip -dc tar/share/doc/euston/THIRD-PARTY-LICENSES.gz");
+    let licenses = stdout(dir, "gzip -dc prefix/share/doc/euston/THIRD*.gz");
     assert!(licenses.contains("==== wasmtime v") && licenses.contains("Tokio Contributors"));
+    assert!(licenses.contains("==== wasip2 v"));
     let version = stdout(dir, "dpkg-deb --field *.deb Version");
     assert_eq!(version.trim(), env!("CARGO_PKG_VERSION"));
 
@@ -87,13 +112,129 @@ fn both_packages_are_complete_and_deploy_an_application() {
         let stderr = String::from_utf8(sh(dir, &script).stderr).unwrap();
         assert!(stderr.contains("not a join token"), "{role}: {stderr}");
     }
+}
 
-    let response = stdout(
+fn check_wheel(dir: &Path) {
+    let version = stdout(
         dir,
-        r#"API_PORT=19900 AGENT_PORT=19901 HOME=$PWD \
-            "$REPO/cli/packaging/smoke-test.sh" "$REPO/wasm-examples/dist/hello.wasm" tar/bin/euston"#,
+        "python3 -m venv --without-pip venv
+        python3 -m pip --python venv/bin/python --disable-pip-version-check install --quiet --no-index *.whl
+        venv/bin/euston --version",
     );
-    assert!(response.to_lowercase().starts_with("hello"), "{response}");
+    assert_eq!(
+        version.trim(),
+        concat!("euston ", env!("CARGO_PKG_VERSION"))
+    );
+    // pip does not verify RECORD, and the tag must allow every version of glibc that the binary names.
+    stdout(
+        dir,
+        r#"python3 - *.whl "$(readelf --version-info euston)" <<'END'
+import base64, csv, hashlib, re, sys, zipfile
+wheel = zipfile.ZipFile(sys.argv[1])
+*files, record = wheel.namelist()
+rows = list(csv.reader(wheel.read(record).decode().splitlines()))
+assert [row[0] for row in rows] == wheel.namelist()
+for name, digest, size in rows[:-1]:
+    content = wheel.read(name)
+    expected = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).decode().rstrip("=")
+    assert (digest, int(size)) == ("sha256=" + expected, len(content)), name
+assert record.replace("RECORD", "licenses/THIRD-PARTY-LICENSES") in files
+needed = max(int(minor) for minor in re.findall(r"GLIBC_2\.(\d+)", sys.argv[2]))
+assert int(re.search(r"-py3-none-manylinux_2_(\d+)_", sys.argv[1])[1]) >= needed
+END"#,
+    );
+}
+
+/// Follows the descriptors from the index to the layer, unpacks that into `rootfs`, and runs its binary with its libraries.
+fn check_image(dir: &Path) {
+    let version = stdout(
+        dir,
+        r#"mkdir image rootfs; tar -xf *.oci.tar -C image
+        python3 - <<'END'
+import gzip, hashlib, io, json, pathlib, subprocess, tarfile
+def digest(content): return "sha256:" + hashlib.sha256(content).hexdigest()
+def path(descriptor): return "blobs/" + descriptor["digest"].replace(":", "/")
+def read(name): return pathlib.Path("image", name).read_bytes()
+def blob(descriptor):
+    content = read(path(descriptor))
+    assert (digest(content), len(content)) == (descriptor["digest"], descriptor["size"]), descriptor
+    return content
+assert json.loads(read("oci-layout")) == {"imageLayoutVersion": "1.0.0"}
+manifest = json.loads(blob(json.loads(read("index.json"))["manifests"][0]))
+config = json.loads(blob(manifest["config"]))
+layer = gzip.decompress(blob(manifest["layers"][0]))
+assert config["rootfs"]["diff_ids"] == [digest(layer)]
+[docker] = json.loads(read("manifest.json"))
+assert (docker["Config"], docker["Layers"]) == (path(manifest["config"]), [path(manifest["layers"][0])])
+data = tarfile.open(fileobj=io.BytesIO(layer)).getmember("." + config["config"]["WorkingDir"])
+assert data.uid != 0 and config["config"]["User"] == f"{data.uid}:{data.gid}"
+subprocess.run(["tar", "-x", "-C", "rootfs"], input=layer, check=True)
+END
+        grep -q 'BEGIN CERTIFICATE' rootfs/etc/ssl/certs/ca-certificates.crt
+        for library in $(ldd euston | grep -o '/[^ ]*'); do test -x "rootfs$library"; done
+        rootfs/lib*/ld-linux* --library-path rootfs/lib/*-linux-gnu rootfs/usr/bin/euston --version"#,
+    );
+    assert!(version.starts_with("euston "), "{version}");
+}
+
+/// Writes a release to `dir/VERSION`, with a shell script as its binary and one file that no other version has.
+fn small_release(dir: &Path, version: &str, program: &str) {
+    let script = format!(
+        r#"mkdir {version}; cd {version}; mkdir -p tree/bin tree/lib tree/share/euston
+        printf '#!/bin/sh\n%s\n' '{program}' >tree/bin/euston; chmod +x tree/bin/euston
+        touch tree/share/euston/{version}
+        tarball=euston-{version}-$(uname -m)-unknown-linux-gnu.tar.gz
+        tar -czf $tarball tree; sha256sum $tarball >$tarball.sha256
+        sed "s/^version=''/version={version}/" "$REPO/cli/packaging/install.sh" >install.sh"#
+    );
+    stdout(dir, &script);
+}
+
+#[test]
+fn install_sh_upgrades_and_changes_nothing_on_failure() {
+    let temporary = tempfile::tempdir().unwrap();
+    let dir = temporary.path();
+    small_release(dir, "1.0.0", "echo euston 1.0.0");
+    small_release(dir, "2.0.0", "echo euston 2.0.0");
+    small_release(dir, "3.0.0", "echo version GLIBC_2.99 not found; exit 1");
+    let install = |version: &str| format!("HOME=\"$PWD/a home\" sh {version}/install.sh");
+    let listing = "cd 'a home/.local'; find . -type f | sort; bin/euston";
+
+    assert!(stdout(dir, &install("1.0.0")).contains("is not on your PATH"));
+    let first = stdout(dir, listing);
+    let again = format!("PATH=\"$PWD/a home/.local/bin:$PATH\" {}", install("1.0.0"));
+    assert!(!stdout(dir, &again).contains("PATH"));
+    assert_eq!(stdout(dir, listing), first);
+
+    // The link stands for a running process: its file must be replaced, not overwritten.
+    stdout(dir, "ln 'a home/.local/bin/euston' running");
+    stdout(dir, &install("2.0.0"));
+    let upgraded = first.replace("1.0.0", "2.0.0");
+    assert_eq!(stdout(dir, listing), upgraded);
+    assert_eq!(stdout(dir, "./running"), "euston 1.0.0\n");
+
+    refused(dir, &install("3.0.0"), "needs glibc 2.99");
+    for (damage, message) in [
+        ("echo >>$(echo 1.0.0/*.gz)", "but should be"),
+        (": >$(echo 1.0.0/*.sha256)", "contains no SHA-256"),
+        ("rm 1.0.0/*.sha256", "cannot get"),
+        (
+            "echo 'echo Plan9' >uname; chmod +x uname; PATH=$PWD:$PATH",
+            "no package for Plan9",
+        ),
+    ] {
+        refused(dir, &format!("{damage}; {}", install("1.0.0")), message);
+    }
+    assert_eq!(stdout(dir, listing), upgraded);
+}
+
+#[test]
+fn the_shop_scripts_reject_a_missing_binary() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["shop", "rush-hour"] {
+        let script = format!(r#"EUSTON=./none "$REPO/wasm-examples/{name}.sh""#);
+        refused(dir.path(), &script, "EUSTON=./none is neither");
+    }
 }
 
 #[test]
@@ -103,6 +244,11 @@ fn bad_arguments_are_rejected_before_anything_is_written() {
         ("--fast", "unknown argument --fast"),
         ("--target", "--target needs a value"),
         ("--target riscv64gc-unknown-linux-gnu", "no packages for"),
+        ("--release-url ftp://host", "must be an HTTP or HTTPS URL"),
+        (
+            "--no-image --binary /bin/true --max-glibc 2.16",
+            "and --max-glibc is 2.16",
+        ),
     ] {
         let script = format!(r#""$REPO/cli/packaging/build.sh" --out out {arguments}"#);
         let output = sh(dir.path(), &script);
