@@ -50,3 +50,6 @@ jobs:
           workspaces: control/fuzz -> ../../target/fuzz
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: .ci/fuzz
+
+  macos:
+    uses: ./.github/workflows/macos.yml

@@ -26,10 +26,17 @@ jobs:
   package:
     strategy:
       matrix:
-        # The oldest runners, because a binary needs the glibc that it was built with.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+        include:
+          - { runner: ubuntu-24.04, arch: x86_64 }
+          - { runner: ubuntu-24.04-arm, arch: aarch64 }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 120
+    defaults:
+      run:
+        shell: bash
+    env:
+      MANYLINUX: quay.io/pypa/manylinux_2_28_${{ matrix.arch }}
+      EUSTON_MAINTAINER: ${{ vars.EUSTON_MAINTAINER }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -38,41 +45,87 @@ jobs:
       - name: Check that the tag is the package's version
         if: github.ref_type == 'tag'
         run: test "v$(cargo pkgid euston | sed 's/.*[#@]//')" = "$GITHUB_REF_NAME"
-      - run: cli/packaging/build.sh
-      - run: sudo apt-get update && sudo apt-get install --yes lintian && lintian --fail-on error target/packages/*.deb
-      - name: Install the package and deploy an application
+      # A binary needs the glibc that it was built with.
+      - name: Build on glibc 2.28
         run: |
-          sudo apt-get install --yes ./target/packages/*.deb
+          cargo fetch --locked
+          docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/euston" --workdir /euston \
+              --volume "$(rustc --print sysroot):/rust:ro" --volume "$HOME/.cargo:/cargo" --env CARGO_HOME=/cargo \
+              "$MANYLINUX" sh -c 'PATH=/rust/bin:$PATH cargo build --frozen --release --package euston'
+      - name: Build the packages
+        run: |
+          flags=(--binary target/release/euston --max-glibc 2.28)
+          if [[ $GITHUB_REF_TYPE == tag ]]; then
+              flags+=(--release-url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME")
+          fi
+          cli/packaging/build.sh "${flags[@]}"
           wasm-examples/build.sh hello
-          cli/packaging/smoke-test.sh wasm-examples/dist/hello.wasm
+      - name: Test the Debian package
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes lintian ./target/packages/*.deb
+          flags=(--fail-on error)
+          # Without EUSTON_MAINTAINER, the package has no email address.
+          [[ -n $EUSTON_MAINTAINER ]] || flags+=(--suppress-tags "malformed-contact,bogus-mail-host-in-debian-changelog")
+          lintian "${flags[@]}" target/packages/*.deb
+          cli/packaging/smoke-test.sh wasm-examples/dist/hello.wasm /usr/bin/euston
+          cli/packaging/smoke-test.sh --shop /usr/bin/euston
+          sudo apt-get purge --yes euston
+      - name: Test the wheel
+        run: |
+          python3 -m venv "$RUNNER_TEMP/venv"
+          "$RUNNER_TEMP/venv/bin/pip" install --no-index target/packages/*.whl
+          cli/packaging/smoke-test.sh --shop "$RUNNER_TEMP/venv/bin/euston"
+      - name: Test install.sh on glibc 2.28, without root
+        run: |
+          docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/euston:ro" --workdir /euston --env HOME=/tmp "$MANYLINUX" sh -ec '
+              sh target/packages/install.sh
+              cli/packaging/smoke-test.sh wasm-examples/dist/hello.wasm ~/.local/bin/euston
+              cli/packaging/smoke-test.sh --shop ~/.local/bin/euston'
+      - name: Test the image
+        run: |
+          docker load --input target/packages/*.oci.tar
+          version=$(target/release/euston --version)
+          cli/packaging/smoke-test.sh --shop docker run --rm --network host "localhost/euston:${version#euston }"
+      # Both architectures produce the same install.sh.
+      - if: matrix.arch != 'x86_64'
+        run: rm target/packages/install.sh*
       - uses: actions/upload-artifact@v4
         with:
-          name: ${{ matrix.runner }}
+          name: ${{ matrix.arch }}
           path: target/packages/
           if-no-files-found: error
 
   # No package is published for macOS, so a failure here does not hold back the release.
   macos:
-    runs-on: macos-14
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: cargo build --locked --package euston
+    uses: ./.github/workflows/macos.yml
 
   publish:
     if: github.ref_type == 'tag'
     needs: [test, package]
     runs-on: ubuntu-24.04
-    timeout-minutes: 10
+    timeout-minutes: 15
     permissions:
       contents: write
+      id-token: write
+      attestations: write
     steps:
       - uses: actions/download-artifact@v4
         with:
           merge-multiple: true
-      - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --generate-notes ./*
+          path: packages
+      - run: sha256sum --check ./*.sha256
+        working-directory: packages
+      - uses: actions/attest-build-provenance@v3
+        # A private repository has attestations only with GitHub Enterprise Cloud.
+        if: ${{ !github.event.repository.private }}
+        with:
+          subject-path: |
+            packages/*.tar.gz
+            packages/*.deb
+            packages/*.whl
+            packages/*.oci.tar
+            packages/install.sh
+      - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --generate-notes packages/*
         env:
           GH_TOKEN: ${{ github.token }}
