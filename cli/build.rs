@@ -1,15 +1,8 @@
-//! Lists the files of the adapters. For release builds, also records the commit, and adds the linker options that make the binary smaller where they work.
+//! Lists the files of the adapters. For release builds, also records the commit.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, io};
-
-/// Merges identical functions, as instances of generic functions often are. Understood by lld, gold and mold, but not by GNU ld
-/// or Apple's linker.
-const FOLD: &str = "-Wl,--icf=all";
-
-/// Stores relative relocations as a bitmap (`DT_RELR`), which needs glibc 2.36 at run time.
-const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
 
 /// Directories of an adapter that projects do not get.
 const NOT_EMBEDDED: [&str; 3] = ["tests", "__pycache__", "node_modules"];
@@ -17,7 +10,10 @@ const NOT_EMBEDDED: [&str; 3] = ["tests", "__pycache__", "node_modules"];
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
     list_adapters()?;
-    configure_release();
+    let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    if let Some(commit) = is_release.then(commit).flatten() {
+        println!("cargo::rustc-env=EUSTON_COMMIT={commit}");
+    }
     Ok(())
 }
 
@@ -47,22 +43,6 @@ fn list_adapters() -> io::Result<()> {
     std::fs::write(out.join("adapters.rs"), format!("&[\n{}]", rows.concat()))
 }
 
-fn configure_release() {
-    if !env::var("PROFILE").is_ok_and(|profile| profile == "release") {
-        return;
-    }
-    if let Some(commit) = commit() {
-        println!("cargo::rustc-env=EUSTON_COMMIT={commit}");
-    }
-    if link_probe(FOLD).is_some() {
-        println!("cargo::rustc-link-arg-bins={FOLD}");
-    }
-    // lld accepts the option whatever the C library supports, so the probe must also run.
-    if uses_host_libc() && link_probe(PACK_RELOCATIONS).is_some_and(|probe| runs(&probe)) {
-        println!("cargo::rustc-link-arg-bins={PACK_RELOCATIONS}");
-    }
-}
-
 /// The checked-out commit, unless the sources are no Git checkout or the caller has set `EUSTON_COMMIT`.
 fn commit() -> Option<String> {
     println!("cargo::rerun-if-env-changed=EUSTON_COMMIT");
@@ -82,32 +62,4 @@ fn commit() -> Option<String> {
         println!("cargo::rerun-if-changed={log}");
     }
     git(&["--short=8", "HEAD"])
-}
-
-/// False if another target or a configured linker may select an older C library than this machine's.
-fn uses_host_libc() -> bool {
-    env::var_os("HOST") == env::var_os("TARGET") && env::var_os("RUSTC_LINKER").is_none()
-}
-
-fn runs(program: &Path) -> bool {
-    let output = Command::new(program).output();
-    output.is_ok_and(|output| output.status.success())
-}
-
-/// Links an empty program with this argument, and returns its path.
-fn link_probe(argument: &str) -> Option<PathBuf> {
-    let probe = Path::new(&env::var_os("OUT_DIR")?).join("probe");
-    let source = probe.with_extension("rs");
-    std::fs::write(&source, "fn main() {}").ok()?;
-    let flags = env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
-    let linker = env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}"));
-    let output = Command::new(env::var_os("RUSTC")?)
-        .arg(source)
-        .args(["--target", &env::var("TARGET").ok()?, "-o"])
-        .arg(&probe)
-        .args(flags.split('\x1f').filter(|flag| !flag.is_empty()))
-        .args(linker)
-        .arg(format!("-Clink-arg={argument}"))
-        .output();
-    output.ok()?.status.success().then_some(probe)
 }

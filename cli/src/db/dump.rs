@@ -22,7 +22,7 @@ const PRAGMAS: &str =
 
 /// Runs the statements of `source` on the new file `target`.
 pub(super) fn build(source: &Path, target: &Path) -> anyhow::Result<()> {
-    let mut connection = Connection::open(target)?;
+    let mut connection = super::file::open(target)?;
     connection.execute_batch(PRAGMAS)?;
     connection.authorizer(Some(deny_other_files))?;
     let mut input = BufReader::with_capacity(PART_BYTES, File::open(source)?);
@@ -41,7 +41,7 @@ pub(super) fn build(source: &Path, target: &Path) -> anyhow::Result<()> {
     );
     connection.close().map_err(|(_, error)| error)?;
     // A new connection parses what was written to the schema.
-    let connection = Connection::open(target)?;
+    let connection = super::file::open(target)?;
     let has_schema: bool =
         connection.query_row("SELECT count(*) > 0 FROM sqlite_schema", [], |row| {
             row.get(0)

@@ -58,13 +58,20 @@ pub(super) fn checked_copy(source: &Path, directory: &Path) -> anyhow::Result<Pa
     Ok(copy)
 }
 
+/// Opens a local database with the functions that nodes provide.
+pub(super) fn open(path: &Path) -> rusqlite::Result<Connection> {
+    let connection = Connection::open(path)?;
+    euston_databases::sqlite::provide_math(&connection)?;
+    Ok(connection)
+}
+
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     OsString::from_iter([path.as_os_str(), suffix.as_ref()]).into()
 }
 
 /// Applies and removes the journals, checks the database, and returns the size of its pages.
 fn recover(path: &Path) -> anyhow::Result<u64> {
-    let connection = Connection::open(path)?;
+    let connection = open(path)?;
     let text = |sql| connection.query_row(sql, [], |row| row.get::<_, String>(0));
     let number = |sql| connection.query_row(sql, [], |row| row.get::<_, u32>(0));
     let mode = text("PRAGMA journal_mode = DELETE")?;

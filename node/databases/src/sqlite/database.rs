@@ -66,6 +66,7 @@ impl Database {
             return Err(failed("the file is read-only"));
         }
         policy::configure(&connection)?;
+        super::provide_math(&connection)?;
         let throttle = Arc::new(Mutex::new(Throttle::new(limits, cpu_start)));
         let [progress, busy, pragmas] = [(); 3].map(|()| throttle.clone());
         connection.progress_handler(

@@ -7,6 +7,7 @@
 mod cpu;
 mod database;
 mod disk;
+mod math;
 mod memory;
 mod policy;
 pub mod replica;
@@ -20,6 +21,8 @@ mod vfs;
 
 #[doc(hidden)]
 pub use disk::copy_fits;
+#[doc(hidden)]
+pub use math::provide_math;
 pub use rusqlite::types::Value;
 pub use service::{Service, ServiceConnection};
 pub(crate) use threads::Threads;

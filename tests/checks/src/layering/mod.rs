@@ -238,7 +238,7 @@ fn a_forbidden_dependency_is_reported_with_its_rule() {
         ("euston-apiserver", "raft-store", true, &[]),
         ("euston", "raft-store-peer", true, &[]),
         ("euston-tests", "raft-store-etcd", true, &[]),
-        ("euston-sandbox", "wasmtime-wasi", false, &[]),
+        ("euston-sandbox-core", "wasmtime-wasi", false, &[]),
         ("euston-agent", "raft-store", true, &["it may use only"]),
         (
             "euston-controllers",
@@ -258,7 +258,7 @@ fn a_forbidden_dependency_is_reported_with_its_rule() {
             "euston-agent",
             "wasmtime",
             false,
-            &["only [\"euston-sandbox\"] may"],
+            &["only [\"euston-sandbox-core\"] may"],
         ),
         ("raft-store", "serde_json", false, &["no JSON"]),
         ("raft-store-etcd", "kube", false, &["no Kubernetes type"]),

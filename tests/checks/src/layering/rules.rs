@@ -309,6 +309,11 @@ pub const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-sandbox",
+        &["euston-sandbox-core"],
+        "it only compiles the rarely used bindings, and re-exports the rest",
+    ),
+    (
+        "euston-sandbox-core",
         &[
             "euston-databases",
             "euston-interfaces",
@@ -534,6 +539,11 @@ pub const ALLOWED_IN_TESTS: &[Rule] = &[
         "its tests use the real data log",
     ),
     (
+        "euston-sandbox",
+        &["fuzz-support"],
+        "its tests run fuzz targets that need an engine",
+    ),
+    (
         "euston-kinds",
         &["euston-tls"],
         "its tests validate real certificates",
@@ -559,7 +569,7 @@ pub const ONLY: &[Rule] = &[
     ),
     (
         "wasmtime*",
-        &["euston-sandbox"],
+        &["euston-sandbox-core"],
         "one crate controls what a guest may do",
     ),
     (

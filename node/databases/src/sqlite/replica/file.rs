@@ -76,6 +76,7 @@ fn connect(path: &Path) -> Result<Connection, Error> {
     vfs::confine_thread_to(path);
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags_and_vfs(path, flags, vfs::NAME)?;
+    crate::sqlite::provide_math(&connection)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
     Ok(connection)
 }

@@ -1,0 +1,173 @@
+//! Host interfaces: one module for each [`Provider`] in the table of `euston-interfaces`.
+
+pub(crate) mod blobstore;
+mod config;
+pub mod databases;
+pub(crate) mod environment;
+pub(crate) mod file_writes;
+mod http_client;
+pub(crate) mod keyvalue;
+pub mod llm;
+mod logging;
+pub mod messaging;
+pub(crate) mod mount;
+pub(crate) mod open_files;
+pub(crate) mod outbound;
+pub(crate) mod rare;
+mod secrets;
+pub(crate) mod services;
+pub mod sockets;
+#[doc(hidden)]
+pub mod space;
+pub(crate) mod spin1;
+pub(crate) mod stdio;
+mod tls;
+mod unavailable;
+mod variables;
+mod wasi;
+mod wasi_2023;
+pub(crate) mod wasip1;
+
+use crate::error::{SandboxError, wasmtime_chain};
+use crate::state::{Guest, ModuleGuest};
+use euston_interfaces::{Provider, TABLE};
+use rare::RareBindings;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use wasmtime::Engine;
+use wasmtime::component::{Component, HasSelf, InstancePre, Linker};
+
+/// Makes generated bindings call the sandbox's data directly.
+type HasGuest = HasSelf<Guest>;
+
+fn link(provider: Provider, linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    match provider {
+        Provider::Wasi => wasi::link(linker),
+        Provider::Sockets => sockets::add_to_linker(linker),
+        Provider::Config => config::link(linker),
+        Provider::Messaging => messaging::link(linker),
+        Provider::Variables => variables::link(linker),
+        Provider::Logging => logging::link(linker),
+        Provider::KeyValue => keyvalue::link(linker),
+        Provider::Blobstore => blobstore::link(linker),
+        Provider::Sqlite => databases::sqlite::link(linker),
+        // See `RareBindings`.
+        Provider::Tls
+        | Provider::Secrets
+        | Provider::Llm
+        | Provider::Postgres
+        | Provider::Mysql
+        | Provider::Mqtt
+        | Provider::Redis => Ok(()),
+        // Linked for each component, from the types that it imports.
+        Provider::Unsupported => Ok(()),
+    }
+}
+
+/// Every name of a provider's rows at every version. A range stands for its first release.
+fn imports_of(provider: Provider) -> Vec<String> {
+    let mut imports = Vec::new();
+    for row in TABLE.iter().filter(|row| row.provider == provider) {
+        for version in row.versions {
+            let version = match version.strip_suffix(".x") {
+                None if version.is_empty() => String::new(),
+                None => format!("@{version}"),
+                Some(minor) if minor.contains('.') => format!("@{minor}.0"),
+                Some(major) => format!("@{major}.0.0"),
+            };
+            imports.extend(row.names.iter().map(|name| format!("{name}{version}")));
+        }
+    }
+    imports
+}
+
+fn providers() -> BTreeSet<Provider> {
+    TABLE.iter().map(|row| row.provider).collect()
+}
+
+/// The host functions, linked once per process.
+pub(crate) struct Linkers {
+    component: Linker<Guest>,
+    pub(crate) module: wasmtime::Linker<ModuleGuest>,
+}
+
+impl Linkers {
+    pub(crate) fn new(engine: &Engine, rare: RareBindings) -> Result<Self, SandboxError> {
+        Self::build(engine, rare).map_err(|error| SandboxError::Engine {
+            reason: format!("linking the host functions: {}", wasmtime_chain(&error)),
+        })
+    }
+
+    fn build(engine: &Engine, rare: RareBindings) -> wasmtime::Result<Self> {
+        let mut component = Linker::new(engine);
+        for provider in providers() {
+            link(provider, &mut component)?;
+        }
+        rare.link(&mut component)?;
+        let mut module = wasmtime::Linker::new(engine);
+        wasip1::link(&mut module)?;
+        Ok(Self { component, module })
+    }
+
+    /// Resolves a component's imports. The linker is copied only for a component that needs definitions of its own.
+    pub(crate) fn resolve(&self, component: &Component) -> wasmtime::Result<InstancePre<Guest>> {
+        let mut linker = Cow::Borrowed(&self.component);
+        unavailable::link(&mut linker, component)?;
+        keyvalue::link_spin_batch(&mut linker, component)?;
+        linker.instantiate_pre(component)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether the linker defines this interface. Imports it as a function: the error message then
+    /// distinguishes a type mismatch from a missing name.
+    fn linked(linkers: &Linkers, engine: &Engine, import: &str) -> bool {
+        let text = format!("(component (import \"{import}\" (func)))");
+        let wasm = wat::parse_str(text).expect("a component");
+        let wasm = crate::image::adapt::release_candidates(wasm.into()).expect("parses");
+        let component = Component::new(engine, wasm).expect("compiles");
+        let error = match linkers.component.instantiate_pre(&component) {
+            Ok(_) => panic!("{import} is a function"),
+            Err(error) => wasmtime_chain(&error),
+        };
+        match (
+            error.contains("expected function found instance"),
+            error.contains("implementation is missing"),
+        ) {
+            (true, false) => true,
+            (false, true) => false,
+            _ => panic!("{import}: {error}"),
+        }
+    }
+
+    #[test]
+    fn the_linker_has_every_interface_of_the_table() {
+        let types_only = [
+            "wasi:cli/types",
+            "fermyon:spin/http-types",
+            "fermyon:spin/rdbms-types",
+            "fermyon:spin/redis-types",
+        ];
+        let engine = Engine::default();
+        let linkers = Linkers::new(&engine, RareBindings::compile_here()).expect("linkers");
+        for provider in providers() {
+            for import in imports_of(provider) {
+                if !types_only.contains(&euston_interfaces::split(&import).0) {
+                    let expect = provider != Provider::Unsupported;
+                    assert_eq!(linked(&linkers, &engine, &import), expect, "{import}");
+                }
+            }
+        }
+        for (import, expect) in [
+            ("wasi:io/poll@0.2.12", true),
+            ("wasi:http/client@0.3.2", true),
+            ("acme:db/query@0.2.0", false),
+            ("wasi:cli/environment@0.4.0", false),
+        ] {
+            assert_eq!(linked(&linkers, &engine, import), expect, "{import}");
+        }
+    }
+}
