@@ -27,6 +27,7 @@ mod methods;
 mod no_effect;
 mod operator;
 mod ownership;
+mod pod_patches;
 mod pod_security;
 mod policies;
 mod protobuf;

@@ -53,3 +53,17 @@ async fn defaults_cause_no_warning_and_unused_kinds_do() {
         assert_eq!(found.len(), usize::from(unused), "{url}: {found:?}");
     }
 }
+
+#[tokio::test]
+async fn only_the_pods_of_built_in_workloads_are_not_warned_about_again() {
+    let plane = ControlPlane::start().await;
+    let url = "/api/v1/namespaces/default/pods?dryRun=All";
+    for (owner, count) in [(None, 1), (Some("apps/v1"), 0), (Some("example.com/v1"), 1)] {
+        let mut pod = sample("Pod", "a");
+        pod["spec"]["hostPID"] = json!(true);
+        let reference = |version| json!([{"apiVersion": version, "kind": "ReplicaSet", "name": "a", "uid": "1", "controller": true}]);
+        pod["metadata"]["ownerReferences"] = json!(owner.map(reference));
+        let response = raw::json(&plane.client, "POST", url, &pod).await;
+        assert_eq!(warnings(&response).len(), count, "{owner:?}");
+    }
+}

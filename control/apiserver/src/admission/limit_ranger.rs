@@ -61,8 +61,8 @@ impl Plugin for LimitRanger {
             if !request.creates() {
                 return Ok(());
             }
-            let spec = pod.spec.clone().unwrap_or_default();
-            check_pod(&spec, &self.items(object))
+            let check = |spec| check_pod(spec, &self.items(object));
+            pod.spec.as_ref().map(check).unwrap_or_default()
         } else if let Some(claim) = any.downcast_ref::<PersistentVolumeClaim>() {
             check_claim(claim, &self.items(object))
         } else {

@@ -155,12 +155,14 @@ impl Registry {
         warnings.extend(admission::ingress_warnings(self.table(), object.as_ref()));
         // Without the addresses that the server allocated, which need no warning.
         let json = resource.encode(bare.as_ref().unwrap_or(&object))?;
-        warnings.extend(no_effect::warnings(
-            &resource.kind.names,
-            namespace,
-            &json,
-            self.admission.cloud_load_balancers,
-        ));
+        if !no_effect::is_from_template(&resource.kind.names, object.meta()) {
+            warnings.extend(no_effect::warnings(
+                &resource.kind.names,
+                namespace,
+                &json,
+                self.admission.cloud_load_balancers,
+            ));
+        }
         // Reuse the encoding if no addresses were added.
         let mut encoded = bare.is_none().then_some(json);
 

@@ -42,6 +42,8 @@ struct IndexedJson {
     value: Bytes,
     /// The offset of the first field of `metadata`.
     splice_at: usize,
+    /// The offset of the field after `managedFields`, which takes a scan to find.
+    lean_at: OnceLock<u32>,
 }
 
 impl ServedJson {
@@ -81,6 +83,21 @@ impl ServedJson {
         (&made.value, made.splice_at)
     }
 
+    /// What follows `managedFields`, or the start of the metadata if there are none.
+    fn after_owners(&self) -> &[u8] {
+        let (value, splice_at) = self.seen();
+        let find = || {
+            let rest = managed_fields::owners_at(value, splice_at).map(|(_, rest)| rest.len());
+            // Objects are far smaller than 4 GiB.
+            rest.map_or(splice_at, |rest| value.len() - rest) as u32
+        };
+        let at = match self.made.get() {
+            Some(made) if made.value.as_ptr() == value.as_ptr() => *made.lean_at.get_or_init(find),
+            _ => find(),
+        };
+        &value[at as usize..]
+    }
+
     fn again(&self) -> Self {
         ServedJson {
             made: self.made.clone(),
@@ -94,6 +111,7 @@ impl IndexedJson {
     fn new(value: Bytes) -> Self {
         IndexedJson {
             splice_at: metadata_start(&value).unwrap_or(0),
+            lean_at: OnceLock::new(),
             value,
         }
     }
@@ -226,11 +244,12 @@ impl Entry {
     }
 
     fn read_attrs(&self, kind: &Kind) -> Attrs {
-        if let Some((labels, fields)) = kind.rules.selectable_attrs(&self.value) {
+        let lean = self.lean_json();
+        if let Some((labels, fields)) = kind.rules.selectable_attrs(&lean) {
             let fields = fields.into_iter().map(|(l, v)| (l.into(), v)).collect();
             return Attrs { labels, fields };
         }
-        match kind.rules.decode_stored(&self.value) {
+        match kind.rules.decode_stored(&lean) {
             Ok(object) => Attrs {
                 labels: object.meta().labels.clone().unwrap_or_default(),
                 fields: kind.rules.fields(object.as_ref()),
@@ -273,9 +292,7 @@ impl Entry {
 
     /// The same without `metadata.managedFields`, which often outweigh the rest.
     pub fn write_lean_json(&self, out: &mut Vec<u8>) {
-        let (value, splice_at) = self.value.seen();
-        let rest = managed_fields::owners_at(value, splice_at).map(|(_, rest)| rest);
-        self.write(rest.unwrap_or(&value[splice_at..]), out);
+        self.write(self.value.after_owners(), out);
     }
 
     /// Appends its `metadata` as clients see them, an object; false if it has none.

@@ -143,11 +143,8 @@ impl Graph {
         let node = Node::new(kind, meta);
         let mut work = Vec::new();
         let old = self.nodes.remove(&uid);
-        let old_owners = old
-            .as_ref()
-            .map(|old| old.owners.clone())
-            .unwrap_or_default();
-        for owner in &old_owners {
+        let old_owners = old.as_ref().map_or(&[][..], |old| &old.owners);
+        for owner in old_owners {
             let same = node.owners.iter().find(|new| new.uid == owner.uid);
             if same.is_none() {
                 self.unlink(&owner.uid, &uid);
@@ -158,7 +155,8 @@ impl Graph {
                 work.push(Uid::from(owner.uid.as_str()));
             }
         }
-        for owner in &node.owners {
+        let is_linked = |new: &OwnerReference| old_owners.iter().any(|old| old.uid == new.uid);
+        for owner in node.owners.iter().filter(|owner| !is_linked(owner)) {
             self.dependents
                 .entry(owner.uid.as_str().into())
                 .or_default()

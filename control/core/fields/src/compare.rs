@@ -271,7 +271,7 @@ pub(crate) struct Fields<'a>(pub(crate) Vec<(Cow<'a, str>, &'a RawValue)>);
 
 impl<'a> Fields<'a> {
     pub(crate) fn read(json: &'a [u8]) -> serde_json::Result<Self> {
-        let mut de = serde_json::Deserializer::from_slice(json);
+        let mut de = serde_json::Deserializer::from_str(crate::internal::text(json)?);
         let mut fields = de.deserialize_map(FieldsVisitor)?;
         de.end()?;
         fields.sort_by(|a, b| a.0.cmp(&b.0));

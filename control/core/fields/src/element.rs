@@ -93,12 +93,14 @@ impl<'a> Element<'a> {
         struct Wire<'e>(&'e Element<'e>);
         impl fmt::Display for Wire<'_> {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                match self.0 {
-                    Element::Field(name) => write!(f, "f:{name}"),
-                    Element::Index(at) => write!(f, "i:{at}"),
-                    Element::Key(keys) => write!(f, "k:{keys}"),
-                    Element::Value(value) => write!(f, "v:{value}"),
-                }
+                let (prefix, text) = match self.0 {
+                    Element::Field(name) => ("f:", name),
+                    Element::Index(at) => return write!(f, "i:{at}"),
+                    Element::Key(keys) => ("k:", keys),
+                    Element::Value(value) => ("v:", value),
+                };
+                f.write_str(prefix)?;
+                f.write_str(text)
             }
         }
         Wire(self)

@@ -23,6 +23,8 @@ mod compat;
 mod conflict;
 mod element;
 mod initial_fields;
+#[doc(hidden)]
+pub mod internal;
 mod last_applied;
 mod managed;
 mod merge;

@@ -164,7 +164,7 @@ impl<'a> Managed<'a> {
         set: fn(&'a str) -> serde_json::Result<Set<'a>>,
     ) -> serde_json::Result<Self> {
         use serde::de::Error;
-        let entries: Vec<Read<'a>> = serde_json::from_slice(json)?;
+        let entries: Vec<Read<'a>> = crate::internal::from_slice(json)?;
         let mut all = Vec::with_capacity(entries.len() + 1);
         for entry in entries {
             if !matches!(&*entry.fields_type, "FieldsV1" | "") {

@@ -38,7 +38,7 @@ impl<'a> Tree<'a> {
     /// # Errors
     /// If it is invalid, or nested deeper than serde_json's limit of 127.
     pub fn parse(json: &'a [u8]) -> serde_json::Result<Self> {
-        serde_json::from_slice(json)
+        crate::internal::from_slice(json)
     }
 
     /// As JSON without white space.

@@ -104,6 +104,8 @@ pub const AGE: Column = Column::string("Age", "Time since creation.");
 /// A field selector's value for an object: (`spec.nodeName`, `node-1`).
 pub type Fields = Vec<(&'static str, String)>;
 
+type CopySpec<T> = fn(&mut T, &T);
+
 /// An object's labels, and its [`Fields`].
 pub type SelectableAttrs = (BTreeMap<String, String>, Fields);
 
@@ -223,6 +225,13 @@ pub trait Strategy: Send + Sync + 'static {
     /// A fast path that reads labels and fields from a stored object without decoding all of it,
     /// for kinds with many selector watches. `None` falls back to [`fields`](Strategy::fields).
     fn selectable_attrs(&self, _json: &[u8]) -> Option<SelectableAttrs> {
+        None
+    }
+
+    /// A function that copies `spec` from the second object to the first. With this, a patch that leaves the spec unchanged does not decode it
+    /// again, which matters for kinds with a large spec and frequent patches.
+    #[doc(hidden)]
+    fn spec_copier(&self) -> Option<CopySpec<Self::Object>> {
         None
     }
 

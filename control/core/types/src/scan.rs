@@ -7,6 +7,7 @@ use std::fmt;
 
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::de::Read;
 
 use crate::normalize::{is_type_meta, omits_empty, respelled, zero};
 use crate::schema::{Scalar, Shape, TypeId, types};
@@ -34,17 +35,41 @@ pub(crate) fn scan(json: &[u8], of: Option<TypeId>) -> Result<Scanned, String> {
         unknown: Vec::new(),
         irregular: false,
     };
-    let mut de = serde_json::Deserializer::from_slice(json);
     let look = ValueScanner {
-        path: &mut String::new(),
+        path: &Path::Root,
+        keys: &mut Vec::with_capacity(4 * FEW_KEYS),
         found: &mut found,
         shape: of.map(Shape::Struct),
         optional: false,
         null: Null::Absent,
     };
-    look.deserialize(&mut de).map_err(|e| e.to_string())?;
-    de.end().map_err(|e| e.to_string())?;
+    // Checking the whole body is faster than checking each string. The second reader says where a body is not UTF-8.
+    let scanned = match str::from_utf8(json) {
+        Ok(text) => look.read(serde_json::Deserializer::from_str(text)),
+        Err(_) => look.read(serde_json::Deserializer::from_slice(json)),
+    };
+    scanned.map_err(|e| e.to_string())?;
     Ok(found)
+}
+
+/// The place of a value. It is formatted only for a finding.
+enum Path<'a> {
+    Root,
+    Key(&'a Path<'a>, &'a str),
+    Index(&'a Path<'a>, usize),
+}
+
+impl Path<'_> {
+    fn text(&self) -> String {
+        match self {
+            Path::Root => String::new(),
+            Path::Key(parent, key) => match parent.text() {
+                parent if parent.is_empty() => (*key).to_owned(),
+                parent => format!("{parent}.{key}"),
+            },
+            Path::Index(parent, index) => format!("{}[{index}]", parent.text()),
+        }
+    }
 }
 
 /// A key of an object; points into the body where it can.
@@ -55,37 +80,33 @@ struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 /// Objects with so many keys or fewer, which nearly all are, are searched one by one: that is quicker than to hash them.
 const FEW_KEYS: usize = 16;
 
-/// The keys of one object so far.
-#[derive(Default)]
-struct Keys<'a> {
-    few: Vec<Cow<'a, str>>,
-    many: HashSet<Cow<'a, str>>,
+/// The keys of one object so far. A few are at the end of a stack that it shares with the enclosing objects.
+struct Keys<'de> {
+    start: usize,
+    many: Option<HashSet<Cow<'de, str>>>,
 }
 
-impl<'a> Keys<'a> {
+impl<'de> Keys<'de> {
     /// False if it is there already.
-    fn insert(&mut self, key: Cow<'a, str>) -> bool {
-        if !self.many.is_empty() {
-            return self.many.insert(key);
+    fn insert(&mut self, stack: &mut Vec<Cow<'de, str>>, key: Cow<'de, str>) -> bool {
+        if let Some(many) = &mut self.many {
+            return many.insert(key);
         }
-        if self.few.contains(&key) {
+        if stack[self.start..].contains(&key) {
             return false;
         }
-        self.few.push(key);
-        if self.few.len() > FEW_KEYS {
-            self.many = self.few.drain(..).collect();
+        stack.push(key);
+        if stack.len() - self.start > FEW_KEYS {
+            self.many = Some(stack.drain(self.start..).collect());
         }
         true
-    }
-
-    fn is_empty(&self) -> bool {
-        self.few.is_empty() && self.many.is_empty()
     }
 }
 
 /// Scans one value.
-struct ValueScanner<'a> {
-    path: &'a mut String,
+struct ValueScanner<'a, 'de> {
+    path: &'a Path<'a>,
+    keys: &'a mut Vec<Cow<'de, str>>,
     found: &'a mut Scanned,
     /// `None` below what the schema knows.
     shape: Option<Shape>,
@@ -105,7 +126,12 @@ enum Null {
     Zero,
 }
 
-impl ValueScanner<'_> {
+impl<'de> ValueScanner<'_, 'de> {
+    fn read<R: Read<'de>>(self, mut body: serde_json::Deserializer<R>) -> serde_json::Result<()> {
+        self.deserialize(&mut body)?;
+        body.end()
+    }
+
     /// Notes a scalar; `empty` is where it would be a zero.
     fn scalar(self, empty: &[Scalar]) {
         let is = |shape: Shape| matches!(shape, Shape::Scalar(of) if empty.contains(&of));
@@ -113,7 +139,7 @@ impl ValueScanner<'_> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for ValueScanner<'_> {
+impl<'de> DeserializeSeed<'de> for ValueScanner<'_, 'de> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -121,7 +147,7 @@ impl<'de> DeserializeSeed<'de> for ValueScanner<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for ValueScanner<'_> {
+impl<'de> Visitor<'de> for ValueScanner<'_, 'de> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -173,20 +199,16 @@ impl<'de> Visitor<'de> for ValueScanner<'_> {
             Some(Shape::List(inner)) => (Some(inner.shape()), self.optional),
             _ => (None, false),
         };
-        let length = self.path.len();
         let mut index = 0usize;
         loop {
-            use fmt::Write;
-            // Writing to a String cannot fail.
-            let _ = write!(self.path, "[{index}]");
             let more = seq.next_element_seed(ValueScanner {
-                path: &mut *self.path,
+                path: &Path::Index(self.path, index),
+                keys: &mut *self.keys,
                 found: &mut *self.found,
                 shape,
                 optional: false,
                 null: Null::Zero,
             })?;
-            self.path.truncate(length);
             if more.is_none() {
                 self.found.irregular |= optional && index == 0;
                 return Ok(());
@@ -196,9 +218,10 @@ impl<'de> Visitor<'de> for ValueScanner<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let length = self.path.len();
-        let mut seen = Keys::default();
+        let (start, mut is_empty) = (self.keys.len(), true);
+        let mut seen = Keys { start, many: None };
         while let Some(Key(key)) = map.next_key()? {
+            is_empty = false;
             let mut known = true;
             let (shape, optional, null) = match self.shape {
                 Some(Shape::Struct(of)) => match types().get(of).field(&key) {
@@ -214,29 +237,27 @@ impl<'de> Visitor<'de> for ValueScanner<'_> {
                 Some(Shape::Map(inner)) => (Some(inner.shape()), false, Null::Zero),
                 _ => (None, false, Null::Absent),
             };
-            if !self.path.is_empty() {
-                self.path.push('.');
-            }
-            self.path.push_str(&key);
+            let path = Path::Key(self.path, &key);
             if !known && self.found.unknown.len() < FINDINGS_MAX {
-                let unknown = format!("unknown field {:?}", self.path);
+                let unknown = format!("unknown field {:?}", path.text());
                 self.found.unknown.push(unknown);
             }
-            if !seen.insert(key) && self.found.duplicates.len() < FINDINGS_MAX {
-                let duplicate = format!("duplicate field {:?}", self.path);
+            if !seen.insert(self.keys, key.clone()) && self.found.duplicates.len() < FINDINGS_MAX {
+                let duplicate = format!("duplicate field {:?}", path.text());
                 self.found.duplicates.push(duplicate);
             }
             map.next_value_seed(ValueScanner {
-                path: &mut *self.path,
+                path: &path,
+                keys: &mut *self.keys,
                 found: &mut *self.found,
                 shape,
                 optional,
                 null,
             })?;
-            self.path.truncate(length);
         }
+        self.keys.truncate(start);
         let map = matches!(self.shape, Some(Shape::Map(_)));
-        self.found.irregular |= self.optional && map && seen.is_empty();
+        self.found.irregular |= self.optional && map && is_empty;
         Ok(())
     }
 }

@@ -24,10 +24,10 @@ pub fn without_managed_fields(client: &Client) -> Client {
     let (inner, namespace) = (client.clone(), client.default_namespace().to_owned());
     let service = tower::service_fn(move |mut request: http::Request<Body>| {
         let inner = inner.clone();
-        if let Some(accept) = request.headers_mut().get_mut(ACCEPT)
-            && *accept == WHOLE
-        {
-            *accept = HeaderValue::from_static(LEAN);
+        // kube's lists and watches of whole objects have no `Accept`.
+        let headers = request.headers_mut();
+        if headers.get(ACCEPT).is_none_or(|accept| accept == WHOLE) {
+            headers.insert(ACCEPT, HeaderValue::from_static(LEAN));
         }
         async move { inner.send(request).await }
     });
@@ -87,7 +87,7 @@ mod tests {
                 .await
                 .unwrap();
         }
-        let expect = [Some(LEAN), Some(table), None].map(|v| v.map(HeaderValue::from_static));
+        let expect = [LEAN, table, LEAN].map(|v| Some(HeaderValue::from_static(v)));
         assert_eq!(*seen.lock(), expect);
     }
 }

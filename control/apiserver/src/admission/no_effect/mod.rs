@@ -13,7 +13,7 @@ use euston_gateway::annotations::{self, Defaults, FORCE_TLS, FROM_PROJECT, SOLVE
 use euston_gateway::api::GROUP as GATEWAY_API;
 use euston_gateway::model::Kind;
 use euston_model::kind::Names;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
 use table::{SECTIONS, UNUSED_KINDS, spec};
 
@@ -25,6 +25,14 @@ const WRITTEN_ON_INGRESSES: [&str; 2] = [SOLVER_FOR, FROM_PROJECT];
 /// The warnings for an object, given as JSON. `cloud` is whether a cloud serves LoadBalancer Services.
 pub fn warnings(names: &Names, namespace: Option<&str>, json: &[u8], cloud: bool) -> Vec<String> {
     of_kind(&names.group, &names.kind, namespace, json, cloud)
+}
+
+/// Whether this is a pod of a built-in workload, which got the warnings for its template.
+pub fn is_from_template(names: &Names, meta: &ObjectMeta) -> bool {
+    let is_built_in =
+        |owner: &OwnerReference| matches!(owner.api_version.as_str(), "apps/v1" | "batch/v1");
+    (names.group.as_str(), names.kind.as_str()) == ("", "Pod")
+        && euston_api::owners::controller_of(meta).is_some_and(is_built_in)
 }
 
 fn of_kind(

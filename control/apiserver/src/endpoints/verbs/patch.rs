@@ -70,28 +70,48 @@ impl Patch {
         })
     }
 
+    /// The top-level fields that the patch names; `None` if it may affect any field.
+    fn names(&self) -> Option<Vec<String>> {
+        if matches!(self.kind, PatchKind::Json) {
+            return None;
+        }
+        let patch: Fields<'_> = serde_json::from_str(str::from_utf8(&self.body).ok()?).ok()?;
+        // A directive such as `$patch` affects other fields.
+        let has_directive = patch.keys().any(|name| name.starts_with('$'));
+        (!has_directive).then(|| patch.into_keys().collect())
+    }
+
     /// Whether the patch may read or change `metadata.managedFields`. Other patches are applied
     /// without them, because they are often larger than the object.
     fn reaches_owners(&self) -> bool {
-        let named = |text: &[u8]| self.body.windows(text.len()).any(|w| w == text);
+        let named = |text| str::from_utf8(&self.body).is_ok_and(|body| body.contains(text));
         // A JSON patch may address all of the metadata, and an escaped key may be any key.
-        matches!(self.kind, PatchKind::Json) || named(b"managedFields") || named(b"\\u")
+        matches!(self.kind, PatchKind::Json) || named("managedFields") || named("\\u")
     }
 
-    /// Patches encoded JSON. Top-level fields that the patch does not name, often `spec`, are
-    /// copied without parsing.
+    /// Patches encoded JSON. Top-level fields that are not among the patch's [`names`](Self::names) are copied without parsing,
+    /// except for `omitted`.
     ///
     /// # Errors
     /// As [`apply`](Self::apply); 500 if the original is not an object.
-    fn apply_to(&self, original: &[u8]) -> Result<Vec<u8>> {
-        let (named, others) = match self.named(original) {
-            Some((named, others)) => (Value::Object(named), others),
-            None => {
-                let whole = serde_json::from_slice(original).map_err(ApiError::internal)?;
-                (whole, Fields::new())
-            }
-        };
-        let mut json = serde_json::to_vec(&self.apply(named)?).map_err(ApiError::internal)?;
+    fn apply_to(
+        &self,
+        original: &[u8],
+        names: Option<&[String]>,
+        omitted: Option<&str>,
+    ) -> Result<Vec<u8>> {
+        let original = str::from_utf8(original).map_err(ApiError::internal)?;
+        let mut others: Fields<'_> = serde_json::from_str(original).map_err(ApiError::internal)?;
+        let is_named = |name: &String| names.is_none_or(|names| names.contains(name));
+        let mut named = Map::new();
+        for (name, value) in others.extract_if(.., |name, _| is_named(name)) {
+            let value = serde_json::from_str(value.get()).map_err(ApiError::internal)?;
+            named.insert(name, value);
+        }
+        others.retain(|name, _| Some(name.as_str()) != omitted);
+        let mut json = Vec::with_capacity(original.len() + self.body.len());
+        let patched = self.apply(Value::Object(named))?;
+        serde_json::to_writer(&mut json, &patched).map_err(ApiError::internal)?;
         // Insert the untouched fields before the closing brace.
         for (name, value) in others {
             json.pop();
@@ -104,27 +124,6 @@ impl Patch {
             json.push(b'}');
         }
         Ok(json)
-    }
-
-    /// Splits `original` into the parsed fields that the patch names and the unparsed rest. `None`
-    /// if the patch may affect any field.
-    fn named<'a>(&self, original: &'a [u8]) -> Option<(Map<String, Value>, Fields<'a>)> {
-        if matches!(self.kind, PatchKind::Json) {
-            return None;
-        }
-        let patch: Fields<'_> = serde_json::from_slice(&self.body).ok()?;
-        // A directive such as `$patch` affects other fields.
-        if patch.keys().any(|name| name.starts_with('$')) {
-            return None;
-        }
-        let mut others: Fields<'a> = serde_json::from_slice(original).ok()?;
-        let mut named = Map::new();
-        for name in patch.into_keys() {
-            if let Some(value) = others.remove(&name) {
-                named.insert(name, serde_json::from_str(value.get()).ok()?);
-            }
-        }
-        Some((named, others))
     }
 
     /// Applies the patch.
@@ -191,16 +190,22 @@ pub async fn patch(
     .await?;
     // A body that is not JSON is reported when it is applied.
     let duplicates = euston_types::decode::duplicates(&patch.body).unwrap_or_default();
+    let (names, rules) = (patch.names(), &resource.kind.rules);
+    let keeps_spec = |names: &Vec<String>| names.iter().all(|name| name != "spec");
+    let copies_spec = rules.copies_spec() && names.as_ref().is_some_and(keeps_spec);
     let done = registry
-        .update(resource, key, part, &options, |_, entry| {
+        .update(resource, key, part, &options, |old, entry| {
             let json = if patch.reaches_owners() {
                 entry.json()
             } else {
                 entry.lean_json()
             };
-            let json = patch.apply_to(&json)?;
-            let (object, findings) =
+            let json = patch.apply_to(&json, names.as_deref(), copies_spec.then_some("spec"))?;
+            let (mut object, findings) =
                 registry.decode_after(duplicates.clone(), resource, &json, options.validation)?;
+            if copies_spec {
+                rules.copy_spec(object.as_mut(), old.as_ref());
+            }
             let mut precondition = Precondition::of(object.as_ref());
             // This resourceVersion came from the stored object, not from the client. Without a
             // precondition, the patch is retried on the latest version.
@@ -242,7 +247,9 @@ mod tests {
                 let body = Bytes::from(body.to_string());
                 let patch = Patch { kind, body };
                 let expect = patch.apply(original.clone()).unwrap();
-                let json = patch.apply_to(text.as_bytes()).unwrap();
+                let names = patch.names();
+                let json = patch.apply_to(text.as_bytes(), names.as_deref(), None);
+                let json = json.unwrap();
                 let got: Value = serde_json::from_slice(&json).unwrap();
                 assert_eq!(got, expect, "{:?}", patch.body);
             }
@@ -252,7 +259,9 @@ mod tests {
             body: Bytes::from_static(body.as_bytes()),
         };
         for broken in ["", "[]", "{", "7"] {
-            let error = patch(broken).apply_to(text.as_bytes()).unwrap_err();
+            let (patch, text) = (patch(broken), text.as_bytes());
+            let error = patch.apply_to(text, patch.names().as_deref(), None);
+            let error = error.unwrap_err();
             assert_eq!(error.code, 400, "{broken:?}");
         }
     }

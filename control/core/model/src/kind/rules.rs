@@ -84,6 +84,12 @@ pub trait Rules: Send + Sync {
     fn selectable_attrs(&self, _json: &[u8]) -> Option<SelectableAttrs> {
         None
     }
+    #[doc(hidden)]
+    fn copies_spec(&self) -> bool {
+        false
+    }
+    #[doc(hidden)]
+    fn copy_spec(&self, _new: &mut dyn AnyObject, _old: &dyn AnyObject) {}
     fn grace_period_seconds(&self, object: &dyn AnyObject, asked: Option<i64>) -> Option<i64>;
     fn mark_terminating(&self, object: &mut dyn AnyObject);
     fn holds_deletion(&self, object: &dyn AnyObject) -> bool;
@@ -307,6 +313,16 @@ impl<S: Strategy> Rules for Typed<S> {
         match self.form {
             Some(_) => None,
             None => self.strategy.selectable_attrs(json),
+        }
+    }
+
+    fn copies_spec(&self) -> bool {
+        self.form.is_none() && self.strategy.spec_copier().is_some()
+    }
+
+    fn copy_spec(&self, new: &mut dyn AnyObject, old: &dyn AnyObject) {
+        if let Some(copy) = self.strategy.spec_copier() {
+            copy(self.of_mut(new), self.of(old));
         }
     }
 

@@ -79,7 +79,7 @@ fn remove_nulls_in_lists(value: &mut Value, in_list: bool) {
 
 /// A body that has to be a JSON object. serde_json refuses what exceeds [`DEPTH_MAX`].
 fn object(body: &[u8]) -> Result<Value, PatchError> {
-    let value: Value = serde_json::from_slice(body)
+    let value: Value = euston_fields::internal::from_slice(body)
         .map_err(|e| PatchError::Malformed(format!("error decoding patch: {e}")))?;
     if value.is_object() {
         return Ok(value);

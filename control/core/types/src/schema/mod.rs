@@ -249,9 +249,8 @@ impl TypeRef {
 
     /// The field of that JSON name.
     pub fn field(self, name: &str) -> Option<FieldRef> {
-        let rows = self.rows();
-        let at = rows.binary_search_by(|f| f.name.cmp(name)).ok()?;
-        Some(FieldRef { row: &rows[at] })
+        // Few names have the same length, so this compares less text than a binary search.
+        self.fields().find(|field| field.row.name == name)
     }
 
     /// Every field, by name.

@@ -58,7 +58,7 @@ struct Status {
 
 /// The labels and fields of a stored pod, or `None` if it cannot be decoded.
 pub(super) fn selectable_attrs(json: &[u8]) -> Option<SelectableAttrs> {
-    let seen: PartialPod = serde_json::from_slice(json).ok()?;
+    let seen: PartialPod = serde_json::from_str(str::from_utf8(json).ok()?).ok()?;
     Some((seen.metadata.labels, values(seen.spec, seen.status)))
 }
 

@@ -81,11 +81,18 @@ impl Strategy for PodStrategy {
         errors
     }
 
+    fn spec_copier(&self) -> Option<fn(&mut Pod, &Pod)> {
+        Some(|new, old| new.spec.clone_from(&old.spec))
+    }
+
     fn prepare_for_status_update(&self, new: &mut Pod, old: &Pod) {
-        new.spec.clone_from(&old.spec);
-        new.metadata
-            .owner_references
-            .clone_from(&old.metadata.owner_references);
+        // They rarely differ, and a comparison allocates nothing.
+        if new.spec != old.spec || new.metadata.owner_references != old.metadata.owner_references {
+            new.spec.clone_from(&old.spec);
+            new.metadata
+                .owner_references
+                .clone_from(&old.metadata.owner_references);
+        }
         // The QoS class is derived from the spec, so a status update need not include it.
         let class = old.status.as_ref().and_then(|s| s.qos_class.clone());
         new.status.get_or_insert_default().qos_class = class;
