@@ -19,7 +19,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 use super::standby::StandbyIndex;
 use crate::resources::table::Table;
@@ -231,7 +230,7 @@ impl Tokens {
     }
 
     fn known(&self, token: &str) -> std::result::Result<Arc<VerifiedToken>, String> {
-        let hash: [u8; 32] = Sha256::digest(token).into();
+        let hash: [u8; 32] = blake3::hash(token.as_bytes()).into();
         let keys = self.keys.load();
         let known = self.known.lock().get(&hash).cloned();
         if let Some(known) = known.filter(|known| keys.find(&known.key).is_some()) {

@@ -62,9 +62,11 @@ impl PodNet {
             true => limit.as_mut().poll(cx),
             false => Poll::Pending,
         });
+        // It has several kilobytes, which would be copied with each enclosing future and into the task.
+        let sending = Box::pin(self.send_event(sender, request, options));
         tokio::select! {
             biased;
-            result = self.send_event(sender, request, options) => match result {
+            result = sending => match result {
                 Ok(response) => EventOutcome::of(response, began.elapsed(), timeout),
                 Err(error @ (SendError::NoEndpoints { .. } | SendError::Overloaded { .. })) => {
                     EventOutcome::NotStarted(error.to_string())

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode, utf8_percent_encode};
 
@@ -53,22 +53,24 @@ impl Event {
         // With room for the fields that senders add.
         let mut headers =
             HeaderMap::try_with_capacity(self.attributes.len() + 4).unwrap_or_default();
-        let mut add = |name: &str, value: &str| {
+        // The values share one allocation, which also makes a copy of the headers cheap.
+        let mut values = BytesMut::with_capacity(self.size() - self.data.len());
+        let mut add = |name: Option<HeaderName>, value: &str| {
+            values.extend_from_slice(value.as_bytes());
+            let value = HeaderValue::from_maybe_shared(values.split().freeze());
             // Nothing fails for a valid event.
-            if let (Ok(name), Ok(value)) =
-                (HeaderName::try_from(name), HeaderValue::from_str(value))
-            {
+            if let (Some(name), Ok(value)) = (name, value) {
                 let _ = headers.try_insert(name, value);
             }
         };
         for (name, value) in &self.attributes {
             if name == DATA_CONTENT_TYPE {
-                add(CONTENT_TYPE.as_str(), value);
+                add(Some(CONTENT_TYPE), value);
                 continue;
             }
-            add(&[PREFIX, name].concat(), &encode(value));
+            add(field_name(name), &encode(value));
             if TRACE_CONTEXT.contains(&name.as_str()) && value.is_ascii() {
-                add(name, value.trim());
+                add(name.parse().ok(), value.trim());
             }
         }
         (headers, self.data.clone())
@@ -93,6 +95,18 @@ impl Event {
         if let Some(value) = field(state) {
             self.set(state, value);
         }
+    }
+}
+
+/// The header field of an attribute. The usual ones need no allocation.
+fn field_name(attribute: &str) -> Option<HeaderName> {
+    match attribute {
+        "id" => Some(const { HeaderName::from_static("ce-id") }),
+        "source" => Some(const { HeaderName::from_static("ce-source") }),
+        "specversion" => Some(const { HeaderName::from_static("ce-specversion") }),
+        "time" => Some(const { HeaderName::from_static("ce-time") }),
+        "type" => Some(const { HeaderName::from_static("ce-type") }),
+        _ => [PREFIX, attribute].concat().parse().ok(),
     }
 }
 
