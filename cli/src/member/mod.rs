@@ -156,9 +156,10 @@ fn health(member: &Member, servers: &[Server]) -> Option<String> {
 }
 
 fn table(list: &MemberList, servers: &[Server]) -> String {
-    let rows: Vec<Vec<String>> = list
-        .members
-        .iter()
+    let mut members = Vec::from_iter(&list.members);
+    members.sort_by_key(|member| (!member.started, &member.name));
+    let rows: Vec<Vec<String>> = members
+        .into_iter()
         .map(|member| {
             let role = if list.leader == Some(member.id) {
                 "leader"

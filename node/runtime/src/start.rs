@@ -9,7 +9,7 @@ use crate::deliveries::EventPaths;
 use crate::error::StartError;
 use crate::first_calls::Recorder;
 use crate::host::bucket_client::Calls;
-use crate::host::localhost::LocalhostHint;
+use crate::host::hints::Hints;
 use crate::host::messaging;
 use crate::host::outbound::Outbound;
 use crate::host::resources::{self, PodResources};
@@ -102,7 +102,7 @@ impl ContainerRuntime {
                 caller: config.caller,
                 permission: config.permission.clone(),
                 trust: Trust::new(&self.net, mounts.clone(), &process.env, output.clone()),
-                localhost: LocalhostHint::new(output.clone()),
+                hints: Hints::new(output.clone()),
             }),
             mounts,
             output,

@@ -17,9 +17,9 @@
 pub(crate) mod blobs;
 pub(crate) mod bucket_client;
 pub(crate) mod data_log;
+pub(crate) mod hints;
 pub(crate) mod json_client;
 pub(crate) mod keyvalue;
-pub(crate) mod localhost;
 pub(crate) mod messaging;
 pub(crate) mod outbound;
 pub(crate) mod resources;

@@ -1,7 +1,7 @@
 //! The pod network as the transport of a guest's outgoing HTTP requests.
 
 use crate::fencing;
-use crate::host::localhost::{LocalhostHint, is_localhost};
+use crate::host::hints::{Hints, is_localhost};
 use crate::host::trust::Trust;
 use async_trait::async_trait;
 use euston_network::{Body, Caller, PodNet, SendError, SendOptions};
@@ -16,7 +16,7 @@ pub(crate) struct Outbound {
     pub(crate) caller: Caller,
     pub(crate) permission: Option<Arc<dyn Permission>>,
     pub(crate) trust: Arc<Trust>,
-    pub(crate) localhost: Arc<LocalhostHint>,
+    pub(crate) hints: Arc<Hints>,
 }
 
 #[async_trait]
@@ -48,7 +48,7 @@ impl OutboundHttp for Outbound {
             .await
             .inspect_err(|_| {
                 if let Some(to) = own {
-                    self.localhost.explain(&self.net, to);
+                    self.hints.explain_localhost(&self.net, to);
                 }
             })
             .map_err(|error| match error {
@@ -57,7 +57,10 @@ impl OutboundHttp for Outbound {
                     OutboundError::ConnectionRefused
                 }
                 SendError::Timeout { .. } => OutboundError::Timeout,
-                SendError::Denied { .. } => OutboundError::Denied(error.to_string()),
+                SendError::Denied { .. } => {
+                    self.hints.explain_denial(&error.to_string());
+                    OutboundError::Denied(error.to_string())
+                }
                 SendError::Certificate { .. } => {
                     self.trust.log_rejection(&error.to_string());
                     OutboundError::Certificate(error.to_string())

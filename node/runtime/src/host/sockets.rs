@@ -32,14 +32,17 @@ impl guest::Sockets for Outbound {
             self.caller.clone(),
             self.permission.clone(),
         );
-        let hint = (to.ip().to_canonical().is_loopback()).then(|| self.localhost.clone());
+        let hint = (to.ip().to_canonical().is_loopback()).then(|| self.hints.clone());
         Box::pin(async move {
             if let Some(permission) = &permission {
                 fencing::permitted(&**permission).await;
             }
             match (net.connect(&caller, from, to).await, hint) {
                 (Err(error), Some(hint)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                    Err(io::Error::new(error.kind(), hint.explain(&net, to)))
+                    Err(io::Error::new(
+                        error.kind(),
+                        hint.explain_localhost(&net, to),
+                    ))
                 }
                 (stream, _) => stream.map(connection),
             }
