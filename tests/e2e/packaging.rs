@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use crate::docs::Terminal;
+
 /// Runs a shell script in `dir`, with `$REPO` and `$EUSTON` set.
 fn sh(dir: &Path, script: &str) -> Output {
     Command::new("timeout")
@@ -30,7 +32,7 @@ fn refused(dir: &Path, script: &str, message: &str) {
 }
 
 #[test]
-fn the_packages_are_complete_and_deploy_an_application() {
+fn the_packages_are_complete_and_run_the_shop_and_the_tutorial() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path();
     let tools = "command -v dpkg-deb; command -v readelf; command -v curl; python3 -m pip --version
@@ -63,12 +65,10 @@ fn the_packages_are_complete_and_deploy_an_application() {
         "rm -r euston deb venv rootfs image *.tar.gz *.deb *.whl *.oci.tar",
     );
 
-    let response = stdout(
-        dir,
-        r#"API_PORT=19900 AGENT_PORT=19901 HOME=$PWD \
-            "$REPO/cli/packaging/smoke-test.sh" "$REPO/wasm-examples/dist/hello.wasm" prefix/bin/euston"#,
-    );
-    assert!(response.to_lowercase().starts_with("hello"), "{response}");
+    let smoke_test = r#"HOME=$PWD "$REPO/cli/packaging/smoke-test.sh" --shop prefix/bin/euston"#;
+    let response = stdout(dir, smoke_test);
+    assert!(response.contains("ginger snap"), "{response}");
+    Terminal::unprivileged(&dir.join("prefix/bin")).follow("guides/tutorial");
 }
 
 fn check_tarball_and_debian_package(dir: &Path) {

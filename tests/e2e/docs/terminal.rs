@@ -140,7 +140,8 @@ impl Terminal {
     /// Projects write the same file in the shared directory, so they take turns.
     fn use_rust_cache(&mut self) {
         let dir = self.current_dir();
-        if dir.join("Cargo.toml").exists() && !dir.join("target").exists() {
+        let is_new = !dir.starts_with(self.home.path().join("wasm-examples"));
+        if is_new && dir.join("Cargo.toml").exists() && !dir.join("target").exists() {
             self.rust_cache.get_or_insert_with(|| {
                 let lock = File::create(in_repository("wasm-examples/target/manual.lock")).unwrap();
                 lock.lock().unwrap();

@@ -1,6 +1,7 @@
 //! The checks that need git.
 
 mod annotations;
+mod examples;
 mod links;
 
 use std::process::Command;
