@@ -3,8 +3,8 @@
 //! A commit costs three syncs and some dozens of context switches, whatever its size. Without the wait, producers with one event
 //! in flight each form two groups, which have a commit each.
 
-/// The longest wait. It is also no longer than the previous commit took.
-const WAIT_MAX: u64 = 2;
+/// The longest wait. It is also at most twice as long as the previous commit took.
+const WAIT_MAX: u64 = 8;
 /// With fewer producers, the saving is not worth their latency.
 const PRODUCERS_MIN: usize = 16;
 
@@ -33,9 +33,9 @@ impl Gathering {
     pub(super) fn end_commit(&mut self, now: u64, responses: usize) {
         let producers = responses + self.published;
         if let Some(began) = self.began.filter(|_| producers >= PRODUCERS_MIN) {
-            // The rest keeps the processors busy during the commit.
-            self.expected = producers * 3 / 4;
-            self.until = now + (now - began).min(WAIT_MAX);
+            // A few slow producers must not delay the others.
+            self.expected = producers * 19 / 20;
+            self.until = now + (2 * (now - began)).min(WAIT_MAX);
         }
     }
 
@@ -45,5 +45,27 @@ impl Gathering {
             true => self.until,
             false => 0,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The next commit's time, after one from 100 to `end` with `responses`, and then `published` new events.
+    fn next_commit(end: u64, responses: usize, published: usize) -> u64 {
+        let mut gathering = Gathering::default();
+        gathering.begin_commit(100, true);
+        gathering.end_commit(end, responses);
+        (0..published).for_each(|_| gathering.on_publish());
+        gathering.next_commit()
+    }
+
+    #[test]
+    fn a_commit_waits_briefly_and_only_for_many_producers() {
+        assert_eq!(next_commit(103, PRODUCERS_MIN - 1, 1), 0);
+        assert_eq!(next_commit(103, 60, 56), 109);
+        assert_eq!(next_commit(103, 60, 57), 0);
+        assert_eq!(next_commit(600, 60, 1), 600 + WAIT_MAX);
     }
 }
