@@ -21,7 +21,9 @@ async fn the_cookie_shop_serves_its_stock_and_packs_orders() {
     let manifest = file.path().to_str().unwrap();
     let url = format!("http://127.0.0.1:{port}/");
     let [backend, frontend, packer] = ["backend", "frontend", "packer"].map(image);
-    let cluster = Cluster::start(&[&backend, &frontend, &packer, "-f", manifest]);
+    let arguments = [&backend, &frontend, &packer, "-f", manifest];
+    // The second start finds the Service with its own node port.
+    let cluster = Cluster::start(&arguments).kill_and_restart_with(&arguments);
     let page = until("the shop serves", || get_once(&url)).await;
     assert!(page.contains("ginger snap"), "{page}");
 

@@ -16,6 +16,7 @@ use super::markdown::Page;
 use super::read;
 use super::steps::{Run, Step, matches, steps};
 use crate::cluster::finish;
+use crate::harness::site::EVICTION;
 use crate::templates::{in_repository, offline, share_rust_cache};
 
 /// The reader's terminal, which starts in an empty home directory.
@@ -187,7 +188,12 @@ impl Terminal {
     fn start(&mut self, command: &str, expected: Option<&str>) {
         let log = format!(".background-{}", self.background.len());
         let log = self.home.path().join(log);
-        let mut shell = self.shell(&format!("exec {command}"));
+        // As in the other tests, a nearly full disk must not keep pods from starting.
+        let flags = match starts_a_cluster(command) {
+            true => format!("--eviction-hard '{EVICTION}'"),
+            false => String::new(),
+        };
+        let mut shell = self.shell(&format!("exec {command} {flags}"));
         let child = shell.stdout(File::create(&log).unwrap()).spawn().unwrap();
         self.background.push(Background {
             command: command.to_owned(),

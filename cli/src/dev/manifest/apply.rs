@@ -132,10 +132,14 @@ async fn create_or_patch(
     let mut new = patch.clone();
     remove_nulls(&mut new);
     let mut response = send(client, Method::POST, collection, "application/json", &new).await?;
-    if response.status() == StatusCode::CONFLICT {
+    // An existing object does not always cause 409: its own node port or its share of a quota is checked first.
+    if response.status().is_client_error() {
         let path = format!("{collection}/{}", escape(&object.name));
         let content_type = "application/merge-patch+json";
-        response = send(client, Method::PATCH, &path, content_type, &patch).await?;
+        let patched = send(client, Method::PATCH, &path, content_type, &patch).await?;
+        if patched.status() != StatusCode::NOT_FOUND {
+            response = patched;
+        }
     }
     let (head, body) = response.into_parts();
     let body = body.collect_bytes().await?;
