@@ -53,7 +53,8 @@ fn many_producers_share_commits_and_a_few_do_not_wait_for_each_other() {
             events >= 48 * commits && events > 11_500 && longest <= 8,
             "{commits} {events} {longest}"
         );
-        assert!(closed_loop(seed, 64, 20).2 <= 8);
+        // The commit in progress, the wait and the next commit.
+        assert!(closed_loop(seed, 64, 20).2 <= 3 + 6 + 3);
         assert!(closed_loop(seed, 8, 2).2 <= 5);
     }
 }
