@@ -1,7 +1,7 @@
 """Builds the project in the working directory into .euston/build.
 
 build.py FILE[:ATTRIBUTE]
-build.py --fetch            only fills the cache, for later builds with UV_OFFLINE=1
+build.py --fetch            only fills the cache, for later builds without a network
 """
 
 import sys

@@ -1,31 +1,42 @@
 #!/bin/sh
 # Fills DIR with what offline builds of this application and of the template need, and writes DIR/env.
 #
-#   tests/frameworks/python/fetch.sh DIR
+#   tests/frameworks/python/fetch.sh DIR [--template]
 #
 # The first run compiles pydantic-core, which needs Rust with the target wasm32-wasip2.
+# --template leaves out this application, and with it pydantic-core.
 set -eu
 
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 root=$here/../../..
+case $#:${2-} in
+1:) projects="tests/frameworks cli/templates" ;;
+2:--template) projects=cli/templates ;;
+*)
+    echo "usage: $0 DIR [--template]" >&2
+    exit 2
+    ;;
+esac
 mkdir -p "$1"
 dir=$(CDPATH='' cd -- "$1" && pwd)
 rm -f "$dir/env"
+export PIP_NO_CACHE_DIR=1
 
-for project in "$here" "$root/cli/templates/python"; do
-    work=$dir/$(basename "$(dirname "$project")")
+for project in $projects; do
+    work=$dir/${project#*/}
     mkdir -p "$work"
-    cp "$project/requirements.txt" "$work/"
+    cp "$root/$project/python/requirements.txt" "$work/"
     (cd "$work" && EUSTON_CACHE=$dir/cache python3 "$root/cli/adapters/python/build.py" --fetch)
 done
 
 # For the template's unit test.
 if ! cmp -s "$dir/templates/requirements.txt" "$dir/venv/requirements.txt"; then
     python3 -m venv --clear "$dir/venv"
-    "$dir/venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$dir/templates/requirements.txt" pytest
+    "$dir/venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --requirement "$dir/templates/requirements.txt" pytest
     cp "$dir/templates/requirements.txt" "$dir/venv/"
 fi
 
+# UV_OFFLINE keeps the tests from asking the index for newer versions.
 cat >"$dir/env" <<END
 EUSTON_CACHE=$dir/cache
 UV_OFFLINE=1

@@ -3,7 +3,8 @@
 # Those that the example guests have keep their versions, so that they are compiled once.
 set -eu
 root=$(CDPATH='' cd -- "$(dirname -- "$0")/../../.." && pwd)
-project=$(mktemp -d)
+mkdir -p "$root/target/tools"
+project=$(mktemp -d "$root/target/tools/rust-template.XXXXXX")
 trap 'rm -rf "$project"' EXIT
 cp -R "$root/cli/templates/rust/Cargo.toml" "$root/cli/templates/rust/src" "$root/wasm-examples/Cargo.lock" "$project"
 cargo fetch --quiet --manifest-path "$project/Cargo.toml"

@@ -8,11 +8,12 @@ here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 cli=$here/../../../cli
 mkdir -p "$1"
 dir=$(CDPATH='' cd -- "$1" && pwd)
-inputs=$(cat "$0" "$here/package.json" "$cli/templates/typescript/package.json" "$cli/adapters/typescript/package.json" | cksum)
-[ -e "$dir/env" ] && [ "$(cat "$dir/inputs" 2>/dev/null)" = "$inputs" ] && exit
+inputs=$(cat "$0" "$here/package.json" "$cli/templates/typescript/package.json" "$cli/adapters/typescript"/package*.json | cksum)
+[ -e "$dir/env" ] && [ -d "$dir/cache" ] && [ -d "$dir/npm" ] && [ "$(cat "$dir/inputs" 2>/dev/null)" = "$inputs $dir" ] && exit
+rm -f "$dir/env"
 
 export EUSTON_CACHE="$dir/cache" npm_config_cache="$dir/npm"
-work=$(mktemp -d)
+work=$(mktemp -d "$dir/work.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 # A build installs the toolchain, fills npm's cache, and compiles the engine for the project's interfaces.
 for project in "$here" "$cli/templates/typescript"; do
@@ -25,4 +26,4 @@ for project in "$here" "$cli/templates/typescript"; do
     (cd "$work/project" && node "$cli/adapters/typescript/build.mjs" empty.js)
 done
 printf 'EUSTON_CACHE=%s\nnpm_config_cache=%s\n' "$EUSTON_CACHE" "$npm_config_cache" >"$dir/env"
-echo "$inputs" >"$dir/inputs"
+echo "$inputs $dir" >"$dir/inputs"

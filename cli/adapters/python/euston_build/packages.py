@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from . import pydantic_core
+from .download import download
 from .requirements import Package
 from .system import BuildError, cache, failure, remove
 from .toolchain import COMPONENTIZE_PY, PYTHON, Toolchain
@@ -66,7 +67,14 @@ def fetch_all(toolchain: Toolchain, targets: list[tuple[Package, Path]], state: 
         )
     for package, target in targets:
         if package.name == "pydantic-core":
-            pydantic_core.add_extension(package, target)
+            pydantic_core.add_extension(package, target, lambda one: download_source(toolchain, one, state))
+
+
+def download_source(toolchain: Toolchain, package: Package, state: Path) -> bytes:
+    sdist = package.entry.get("sdist")
+    if not sdist:
+        raise BuildError(f"the package index has no source package of {package.name} {package.version}")
+    return download(location(sdist, state), sdist.get("hashes", {}).get("sha256"), toolchain.mirror.settings)
 
 
 def fetch(toolchain: Toolchain, package: Package, target: Path, state: Path) -> None:

@@ -1,4 +1,4 @@
-"""The project's entry point, and the files of it that go into the image."""
+"""The project's entry point, its requirements files, and the files that go into the image."""
 
 from __future__ import annotations
 
@@ -47,6 +47,22 @@ def parse_entry(text: str, project: Path) -> Entry:
     parts = file.relative_to(root).with_suffix("").parts
     module = ".".join(parts[:-1] if parts[-1] == "__init__" and len(parts) > 1 else parts)
     return Entry(module, attribute.strip(), str(root), str(file.parent))
+
+
+def with_included(file: Path, seen: set[Path]) -> list[Path]:
+    """A requirements file, and those that it names with -r or -c."""
+    if not file.is_file() or file.resolve() in seen:
+        return []
+    seen.add(file.resolve())
+    names = requirement_options(file, "--requirement|--constraint|-r|-c")
+    return [file, *(path for name in names for path in with_included(file.parent / name, seen))]
+
+
+def requirement_options(file: Path, pattern: str) -> list[str]:
+    """The values of the options in a requirements file whose names match."""
+    # Without NUL bytes, the options of a file in UTF-16 match too.
+    text = file.read_bytes().replace(b"\0", b"").decode(errors="ignore")
+    return [value.strip("\"'") for value in re.findall(rf"^\s*(?:{pattern})[\s=\\]*(\S+)", text, re.MULTILINE)]
 
 
 @dataclass

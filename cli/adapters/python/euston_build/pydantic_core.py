@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import hashlib
-import os
+import io
 import shutil
-import ssl
 import tarfile
-import urllib.request
+from collections.abc import Callable
 from pathlib import Path
-
-import certifi
 
 from .requirements import Package
 from .system import BuildError, cached, run, say, temporary_directory
@@ -18,7 +14,6 @@ from .toolchain import PYTHON
 
 TARGET = "wasm32-wasip2"
 FILE = f"_pydantic_core.cpython-{PYTHON.replace('.', '')}-wasm32-wasi.so"
-DOWNLOAD_SECONDS_MAX = 120
 PYO3_CONFIG = f"""\
 implementation=CPython
 version={PYTHON}
@@ -38,17 +33,18 @@ LINK = "-flavor wasm --shared --experimental-pic --unresolved-symbols=import-dyn
 LINK += ["--no-export-dynamic", "--export=PyInit__pydantic_core"]
 
 
-def add_extension(package: Package, root: Path) -> None:
-    entry = cached(f"pydantic-core-{package.version}-{PYTHON}", lambda target: build(package, target / FILE))
+def add_extension(package: Package, root: Path, download: Callable[[Package], bytes]) -> None:
+    """Calls `download` for the source package, unless the cache has the extension."""
+    entry = cached(f"pydantic-core-{package.version}-{PYTHON}", lambda target: build(package, download(package), target / FILE))
     shutil.copy(entry / FILE, root / "pydantic_core" / FILE)
 
 
-def build(package: Package, output: Path) -> None:
+def build(package: Package, archive: bytes, output: Path) -> None:
     linker = find_linker()
     say(f"Compiling pydantic-core {package.version} for WebAssembly (once; it takes a few minutes)")
     with temporary_directory() as name:
         work = Path(name)
-        source = download(package, work)
+        source = unpack(archive, work)
         # Without this, Cargo would look for a workspace above the cache.
         with (source / "Cargo.toml").open("r+") as manifest:
             if "[workspace" not in manifest.read():
@@ -63,8 +59,10 @@ def build(package: Package, output: Path) -> None:
             # A linter that is meant for the caller's own code would judge this package.
             "RUSTC_WORKSPACE_WRAPPER": "",
         }
-        cargo = ["cargo", "rustc", "--release", "--lib", "--target", TARGET, "--crate-type", "staticlib"]
-        run("cannot compile pydantic-core (`rustup update` may help)", cargo, env, source)
+        # The package's Cargo.lock has the hash of each crate. Cargo runs in the project, whose settings may name a mirror.
+        cargo = ["cargo", "rustc", "--locked", "--manifest-path", str(source / "Cargo.toml")]
+        cargo += ["--release", "--lib", "--target", TARGET, "--crate-type", "staticlib"]
+        run("cannot compile pydantic-core (`rustup update` may help)", cargo, env)
         library = work / "target" / TARGET / "release" / "lib_pydantic_core.a"
         run("cannot link pydantic-core", [linker, *LINK, library, "-o", output])
 
@@ -80,23 +78,9 @@ def find_linker() -> Path:
     return linker
 
 
-def download(package: Package, work: Path) -> Path:
+def unpack(archive: bytes, work: Path) -> Path:
     """Unpacks the source package, and returns its directory."""
-    sdist = package.entry.get("sdist", {})
-    if "url" not in sdist:
-        raise BuildError(f"the package index has no source package of pydantic-core {package.version}")
-    context = ssl.create_default_context()
-    context.load_verify_locations(os.environ.get("PIP_CERT") or certifi.where())
-    archive = work / "source.tar.gz"
-    try:
-        with urllib.request.urlopen(sdist["url"], timeout=DOWNLOAD_SECONDS_MAX, context=context) as response:
-            archive.write_bytes(response.read())
-    except OSError as error:
-        raise BuildError(f"cannot download {sdist['url']}: {error}") from None
-    expected = sdist.get("hashes", {}).get("sha256")
-    if expected and hashlib.sha256(archive.read_bytes()).hexdigest() != expected:
-        raise BuildError(f"{sdist['url']} does not have the SHA-256 that the package index lists")
-    with tarfile.open(archive) as files:
+    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
         files.extraction_filter = getattr(tarfile, "data_filter", None)
         files.extractall(work / "source")
     return next((work / "source").iterdir())

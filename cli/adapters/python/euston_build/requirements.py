@@ -14,6 +14,7 @@ from packaging.markers import Marker
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
+from .project import with_included
 from .system import BuildError, failure, say, warn
 from .toolchain import PYTHON, Toolchain
 
@@ -86,7 +87,9 @@ def resolve(toolchain: Toolchain, state: Path) -> list[Package]:
 
 def compile_lock(toolchain: Toolchain, lock: Path, files: list[Path], own: list[str], pins: list[str]) -> dict[str, Package]:
     texts = [path.read_bytes().hex() for file in files for path in with_included(file, set())]
-    digest = hashlib.sha256(json.dumps([toolchain.id, texts, own, pins, LEFT_OUT]).encode()).hexdigest()
+    # The lock has the URLs of the index that resolved it. A password may change without them.
+    indexes = [re.sub(r"//[^/]*@", "//", toolchain.mirror.settings.get(key, "")) for key in ("index-url", "extra-index-url")]
+    digest = hashlib.sha256(json.dumps([toolchain.id, indexes, texts, own, pins, LEFT_OUT]).encode()).hexdigest()
     stamp = lock.with_suffix(".sha256")
     if not (lock.is_file() and stamp.is_file() and stamp.read_text() == digest):
         say("Resolving the dependencies")
@@ -102,17 +105,6 @@ def compile_lock(toolchain: Toolchain, lock: Path, files: list[Path], own: list[
             raise failure(f"cannot resolve the dependencies for Python {PYTHON}", result)
         stamp.write_text(digest)
     return select(read_toml(lock))
-
-
-def with_included(file: Path, seen: set[Path]) -> list[Path]:
-    """A requirements file, and those that it names with -r or -c."""
-    if not file.is_file() or file.resolve() in seen:
-        return []
-    seen.add(file.resolve())
-    # Without NUL bytes, the options of a file in UTF-16 match too.
-    text = file.read_bytes().replace(b"\0", b"").decode(errors="ignore")
-    names = re.findall(r"^\s*(?:--requirement|--constraint|-r|-c)[\s=]*(\S+)", text, re.MULTILINE)
-    return [file, *(path for name in names for path in with_included(file.parent / name, seen))]
 
 
 def select(lock: dict[str, Any]) -> dict[str, Package]:

@@ -1,48 +1,50 @@
-"""The pinned tools, which all projects share."""
+"""The locked tools, which all projects share."""
 
 from __future__ import annotations
 
 import hashlib
 import importlib.util
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from .system import attempt, cache, cached, run, say, temporary_directory
+from . import mirror
+from .system import ADAPTER, attempt, cache, cached, failure, run, say, temporary_directory, warn
 
-COMPONENTIZE_PY = "0.25.1"
-SPIN_SDK = "5.0.0"
+# Each directory of the toolchain, and its lock file.
+LOCKS = {name: ADAPTER / "locks" / f"{name}.txt" for name in ("tools", "sdk")}
+LOCKED = "".join(lock.read_text() for lock in LOCKS.values())
+VERSIONS: dict[str, str] = dict(re.findall(r"^(\S+)==(\S+)", LOCKED, re.MULTILINE))
+COMPONENTIZE_PY = VERSIONS["componentize-py"]
+SPIN_SDK = VERSIONS["spin-sdk"]
 # The version of CPython inside componentize-py.
 PYTHON = "3.14"
-TOOLS = [f"componentize-py=={COMPONENTIZE_PY}", "uv==0.13.15", "packaging==25.0", "tomli==2.5.0", "certifi"]
-
-# uv reads none of pip's settings, which many machines have for a mirror.
-PIP_SETTINGS = {
-    "PIP_INDEX_URL": "UV_DEFAULT_INDEX",
-    "PIP_EXTRA_INDEX_URL": "UV_INDEX",
-    "PIP_CERT": "SSL_CERT_FILE",
-}
 
 
 class Toolchain:
     """Installs the tools on first use, and makes their libraries importable."""
 
     def __init__(self) -> None:
-        pins = " ".join([*TOOLS, SPIN_SDK, sys.platform, os.uname().machine])
+        pins = " ".join([LOCKED, sys.platform, os.uname().machine])
         self.id = hashlib.sha256(pins.encode()).hexdigest()[:12]
         root = cached(f"toolchain-{self.id}", install)
         self.tools = root / "tools"
         self.sdk = root / "sdk"
         sys.path.insert(1, str(self.tools))
+        self.mirror = mirror.find()
 
     def uv(self, arguments: Sequence[str | Path], cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
-        env = {own: os.environ[pips] for pips, own in PIP_SETTINGS.items() if os.environ.get(pips)}
-        env["UV_CACHE_DIR"] = str(cache() / "uv")
-        env = {name: value for name, value in env.items() if name not in os.environ}
-        options = ["--quiet", "--no-python-downloads", "--python", sys.executable]
-        return attempt([self.tools / "bin" / "uv", "pip", *arguments, *options], env, cwd)
+        """Runs `uv pip`. If that fails, uses what uv has cached of the index, however old it is."""
+        env = {"UV_CACHE_DIR": os.environ.get("UV_CACHE_DIR") or str(cache() / "uv"), **self.mirror.uv_env}
+        command: list[str | Path] = [self.tools / "bin" / "uv", "pip", *arguments, "--quiet", "--no-python-downloads", "--python", sys.executable]
+        result = attempt(command, env, cwd)
+        if result.returncode != 0 and (offline := attempt([*command, "--offline"], env, cwd)).returncode == 0:
+            warn(str(failure("using the cached copy of the package index, because uv reported", result)))
+            return offline
+        return result
 
 
 def install(target: Path) -> None:
@@ -52,7 +54,9 @@ def install(target: Path) -> None:
         if importlib.util.find_spec("pip") is None:
             run("the build needs Python's pip or venv; install one of them", [python, "-m", "venv", work])
             python = f"{work}/bin/python"
-        pip = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--no-deps"]
-        env = {"PIP_REQUIRE_VIRTUALENV": "0", "PIP_USER": "0"}
-        for directory, packages in (("tools", TOOLS), ("sdk", [f"spin-sdk=={SPIN_SDK}"])):
-            run("cannot install the Python toolchain", [*pip, "--target", target / directory, *packages], env)
+        pip = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
+        # Building a source package would install tools that are not locked.
+        pip += ["--require-hashes", "--only-binary", ":all:"]
+        env = {"PIP_REQUIRE_VIRTUALENV": "0", "PIP_USER": "0", **mirror.find().pip_env}
+        for directory, lock in LOCKS.items():
+            run("cannot install the Python toolchain", [*pip, "--target", target / directory, "--requirement", lock], env)

@@ -5,6 +5,7 @@ set -eu
 adapter=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
 root=$(CDPATH='' cd -- "$adapter/../../.." && pwd)
 venv=$root/target/tools/python-adapter
+export PIP_NO_CACHE_DIR=1
 
 if ! cmp -s "$adapter/tests/requirements.txt" "$venv/requirements.txt"; then
     python3 -m venv --clear "$venv"
@@ -12,10 +13,14 @@ if ! cmp -s "$adapter/tests/requirements.txt" "$venv/requirements.txt"; then
     cp "$adapter/tests/requirements.txt" "$venv/"
 fi
 
+# The tests run the toolchain's uv.
+export EUSTON_CACHE="${EUSTON_CACHE:-$root/target/tools/frameworks/python/cache}"
+# Without bytecode, each run of pip in the tests would compile it and the standard library again.
+unset PYTHONDONTWRITEBYTECODE
 export PYTHONPYCACHEPREFIX="$venv/bytecode" PYTHONPATH="$adapter"
 cd "$adapter"
-"$venv/bin/mypy" --config-file tests/mypy.ini --cache-dir "$venv/mypy" build.py euston euston_build euston_guest "$root/cli/templates/python/src"
-"$venv/bin/pytest" --quiet -p no:cacheprovider tests
+"$venv/bin/mypy" --config-file tests/mypy.ini --cache-dir "$venv/mypy" build.py euston euston_build euston_guest tests/conftest.py tests/test_toolchain.py "$root/cli/templates/python/src"
+"$venv/bin/pytest" --quiet -p no:cacheprovider --basetemp "$venv/tmp" tests
 cd "$root/cli/templates/python"
 # `euston new` adds the migrations.
 project=$venv/template

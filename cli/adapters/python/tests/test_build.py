@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from euston_build import packages, requirements
-from euston_build.project import Entry, list_files, parse_entry
+from euston_build.project import Entry, list_files, parse_entry, with_included
 from euston_build.system import ADAPTER, BuildError
 
 
@@ -85,7 +85,7 @@ def test_markers_are_evaluated_for_wasi():
 def test_included_requirements_are_inputs_of_the_resolution(tmp_path):
     write(tmp_path, {"more/base.txt": "-r ../requirements.txt\n--constraint=pins.txt", "more/pins.txt": ""})
     (tmp_path / "requirements.txt").write_text("# Packages\n-r more/base.txt\n", encoding="utf-16")
-    assert [path.name for path in requirements.with_included(tmp_path / "requirements.txt", set())] == ["requirements.txt", "base.txt", "pins.txt"]
+    assert [path.name for path in with_included(tmp_path / "requirements.txt", set())] == ["requirements.txt", "base.txt", "pins.txt"]
 
 
 @pytest.mark.parametrize(

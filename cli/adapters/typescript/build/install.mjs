@@ -2,17 +2,21 @@
 
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, renameSync, rmSync, symlinkSync, unlinkSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { homedir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
+import { currentPlatform, packagesFor } from "./lock.mjs";
 import { BuildError, say } from "./report.mjs";
 
 export const ADAPTER = fileURLToPath(new URL("..", import.meta.url));
 const INSTALL_MILLISECONDS = 20 * 60_000;
 // Install scripts mostly compile native code, which a sandbox cannot load.
-const NPM = ["npm", "install", "--no-save", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"];
+const NPM_OPTIONS = ["--ignore-scripts", "--no-audit", "--no-fund", "--no-update-notifier", "--loglevel=error"];
+const NPM_INSTALL = ["npm", "install", "--no-save", "--include=dev", ...NPM_OPTIONS];
+// The user's settings must not change which packages of the lock file are installed, or where.
+const NPM_CI = ["npm", "ci", "--include=optional", "--include=peer", "--legacy-peer-deps=false", "--install-strategy=hoisted", ...NPM_OPTIONS];
 const OTHER_MANAGERS = { "pnpm-lock.yaml": "pnpm", "yarn.lock": "yarn", "bun.lock": "bun", "bun.lockb": "bun" };
 
 /** @param {(string | Uint8Array)[]} parts */
@@ -25,28 +29,37 @@ export function readIfPresent(path) {
   return existsSync(path) ? readFileSync(path, "utf8") : "";
 }
 
-/** @param {string[]} command @param {string} cwd @param {string} what */
-function run([program, ...args], cwd, what) {
+/** @param {string[]} command @param {string} what */
+function run([program, ...args], what) {
   say(`installing ${what} with ${program}`);
-  const { status, error } = spawnSync(program, args, { cwd, stdio: ["ignore", 2, 2], timeout: INSTALL_MILLISECONDS });
+  const { status, error } = spawnSync(program, args, { stdio: ["ignore", 2, 2], timeout: INSTALL_MILLISECONDS });
   if (status !== 0) throw new BuildError(`${program} could not install ${what}: ${error?.message ?? "see its output above"}`);
 }
 
 /** Returns the toolchain's directory. */
 export function installToolchain() {
-  const { dependencies } = JSON.parse(readFileSync(join(ADAPTER, "package.json"), "utf8"));
-  const manifest = JSON.stringify({ private: true, dependencies });
+  const [manifest, lock] = ["package.json", "package-lock.json"].map((name) => readFileSync(join(ADAPTER, name), "utf8"));
   const cache = process.env.EUSTON_CACHE || join(homedir(), ".cache/euston");
-  const directory = join(cache, `typescript-${digest(manifest, process.platform, process.arch).slice(0, 12)}`);
+  const directory = resolve(cache, `typescript-${digest(manifest, lock, process.platform, process.arch).slice(0, 12)}`);
   if (existsSync(directory)) return directory;
 
   mkdirSync(cache, { recursive: true });
   const partial = mkdtempSync(`${directory}.partial-`);
   try {
     writeFileSync(join(partial, "package.json"), manifest);
+    writeFileSync(join(partial, "package-lock.json"), lock);
     // Imports in this file resolve among the toolchain's packages.
     writeFileSync(join(partial, "import.mjs"), "export default (name) => import(name);\n");
-    run(NPM, partial, "the TypeScript toolchain, once for all projects,");
+    // The project's settings may name a mirror.
+    symlinkSync(resolve(".npmrc"), join(partial, ".npmrc"));
+    run([...NPM_CI, "--prefix", realpathSync(partial)], "the TypeScript toolchain, once for all projects,");
+    unlinkSync(join(partial, ".npmrc"));
+    // Native programs are optional dependencies, which npm leaves out without an error if it cannot download or verify them.
+    const missing = packagesFor(JSON.parse(lock), currentPlatform()).filter((path) => !existsSync(join(partial, path, "package.json")));
+    if (missing.length > 0) {
+      const names = missing.map((path) => path.split("node_modules/").at(-1)).join(", ");
+      throw new BuildError(`npm could not install ${names} for the TypeScript toolchain: the download failed, or does not have the locked hash`);
+    }
     renameSync(partial, directory);
   } catch (error) {
     // Another build may have finished first.
@@ -66,6 +79,13 @@ export function readManifest() {
   }
 }
 
+/** An HTTP error below 500 counts as an answer, because a mirror need not implement `ping`. */
+function registryAnswers() {
+  const args = ["ping", "--fetch-retries=0", "--fetch-timeout=10000", ...NPM_OPTIONS];
+  const { status, stderr } = spawnSync("npm", args, { encoding: "utf8", timeout: 60_000 });
+  return status === 0 || /\bE4\d\d\b/.test(stderr);
+}
+
 /** Installs if package.json or the lock file has changed, or a package is missing. Changes neither file. */
 export function installPackages() {
   const { dependencies, devDependencies } = readManifest();
@@ -78,10 +98,13 @@ export function installPackages() {
 
   const other = existsSync("package-lock.json") ? undefined : Object.entries(OTHER_MANAGERS).find(([lock]) => existsSync(lock));
   if (other && spawnSync(other[1], ["--version"], { stdio: "ignore", timeout: 60_000 }).status === 0) {
-    run([other[1], "install", "--frozen-lockfile"], ".", "the project's packages");
+    run([other[1], "install", "--frozen-lockfile"], "the project's packages");
   } else if (!other || !isComplete || existsSync(stamp)) {
     if (other) say(`warning: ${other[1]} is not installed, so the packages may have other versions than ${other[0]} lists`);
-    run(NPM, ".", "the project's packages");
+    // npm falls back to its cache by itself, but only after 70 seconds of retries for each package.
+    const isReachable = registryAnswers();
+    if (!isReachable) say("npm's registry is unreachable, so cached packages are used");
+    run(isReachable ? NPM_INSTALL : [...NPM_INSTALL, "--prefer-offline"], "the project's packages");
   }
   mkdirSync(".euston", { recursive: true });
   writeFileSync(stamp, inputs);

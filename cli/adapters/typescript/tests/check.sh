@@ -6,6 +6,7 @@ root=$(CDPATH='' cd -- "$(dirname -- "$0")/../../../.." && pwd)
 adapter=$root/cli/adapters/typescript
 template=$root/cli/templates/typescript
 export EUSTON_CACHE="${EUSTON_CACHE:-$root/target/tools/frameworks/typescript/cache}"
+export npm_config_cache="$root/target/tools/frameworks/typescript/npm" npm_config_update_notifier=false
 # The checks run in a project from the template, so that imports find its packages and the toolchain's.
 project=$root/target/tools/typescript-check
 mkdir -p "$project/.euston"
@@ -28,4 +29,5 @@ node --input-type=module -e '
 node_modules/.bin/jco guest-types wit --quiet --out-dir types
 "$project/node_modules/.bin/tsc" --project tests
 cd "$project"
-node_modules/.bin/tsx --test .euston/typescript/tests/*.test.*
+node --test .euston/typescript/tests/*.test.mjs
+node_modules/.bin/tsx --test .euston/typescript/tests/*.test.ts
