@@ -1,6 +1,4 @@
 //! Prepares a SQLite file for an import.
-//!
-//! Only `euston db import` opens SQLite this way. A process that runs a node must let `euston-databases` configure it first.
 
 use std::ffi::OsString;
 use std::fs::{self, File};

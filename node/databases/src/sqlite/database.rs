@@ -1,6 +1,7 @@
 //! An open database, on the thread of its connection.
 
 use super::cpu::Throttle;
+use super::setup::CONFIGURED;
 use super::statements::StatementCache;
 use super::{Counters, Location, Rows, Value, disk, memory, policy, script, vfs};
 use crate::{Charge, Error, Limits};
@@ -13,14 +14,10 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Batch, Connection, ErrorCode, MAIN_DB, OpenFlags, Statement, params_from_iter};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, Weak};
 
 /// Virtual machine instructions between two checks of the CPU limit.
 const PROGRESS_INSTRUCTIONS: i32 = 200;
-
-/// The allocator comes first: registering a VFS initializes SQLite.
-pub(super) static CONFIGURED: LazyLock<bool> =
-    LazyLock::new(|| memory::install() && vfs::register() && disk::install().is_some());
 
 /// Runs one prepared statement, given with its text, by way of [`Database::run`].
 type Run<'r> = &'r mut dyn FnMut(&mut Statement<'_>, &str, &[Value]) -> Result<Rows, Error>;

@@ -13,6 +13,7 @@ mod policy;
 pub mod replica;
 mod script;
 mod service;
+mod setup;
 mod statements;
 mod temporary;
 mod threads;

@@ -12,7 +12,6 @@ mod tests {
 
     #[test]
     fn seeded_scripts_are_split_where_sqlite_splits_them() {
-        assert!(*crate::sqlite::database::CONFIGURED);
         let connection = rusqlite::Connection::open_in_memory().unwrap();
         connection.execute_batch("CREATE TABLE t (a)").unwrap();
         let count = |sql: &str| rusqlite::Batch::new(&connection, sql).count().ok();

@@ -56,7 +56,6 @@ mod tests {
 
     #[test]
     fn only_recent_short_queries_are_kept() {
-        assert!(*crate::sqlite::database::CONFIGURED);
         let connection = rusqlite::Connection::open_in_memory().unwrap();
         let mut cache = StatementCache::default();
         let queries = (0..=STATEMENTS_MAX).map(|n| format!("SELECT {n}"));

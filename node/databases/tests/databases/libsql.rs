@@ -1,9 +1,9 @@
 //! The libSQL client against a server that follows Hrana 3's rules for streams, on SQLite.
 
-use crate::common::{pod, until};
+use crate::common::until;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine};
 use euston_databases::libsql::{Http, Reply, Server};
-use euston_databases::sqlite::{Counters, Location, Service, ServiceConnection, Value};
+use euston_databases::sqlite::{Counters, Service, ServiceConnection, Value};
 use euston_databases::{Charge, Error, Limits, Unlimited};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -122,16 +122,8 @@ impl Http for Mock {
 
 /// A server with the table `t`, and a connection to it.
 async fn start() -> (Arc<Mock>, Server, Box<dyn ServiceConnection>) {
-    // The crate must configure SQLite before the mock uses it, or no other test of this process could open a database.
-    let (dir, (pools, pod)) = (tempfile::tempdir().unwrap(), pod(""));
-    let path = dir.path().to_owned();
-    let location = Location {
-        directory: Box::new(move || Ok(path.clone())),
-        path: "first".into(),
-    };
-    pools.sqlite(location, pod).await.unwrap();
     let mock = Arc::new(Mock {
-        dir,
+        dir: tempfile::tempdir().unwrap(),
         streams: Mutex::default(),
         batons: AtomicUsize::new(0),
     });

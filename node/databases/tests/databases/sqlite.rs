@@ -247,6 +247,10 @@ async fn links_and_renames_do_not_lead_outside() {
 
 #[tokio::test]
 async fn a_forged_journal_deletes_no_other_file() {
+    // Beside other tests, the directory's descriptor could be above those listed below.
+    if test_support::passed_in_own_process() {
+        return;
+    }
     let fixture = Fixture::new();
     let db = fixture.open("db").await.unwrap();
     run(
@@ -294,6 +298,15 @@ async fn no_file_is_mapped_into_memory() {
             .unwrap()
             .contains(fixture.volume.to_str().unwrap())
     );
+}
+
+#[test]
+fn limits_hold_when_other_code_uses_sqlite_first() {
+    if test_support::passed_in_own_process() {
+        return;
+    }
+    let _first = rusqlite::Connection::open_in_memory().unwrap();
+    memory_counts_against_the_limit();
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use super::gate::Batch;
 use super::wal::Wal;
 use crate::Error;
-use crate::sqlite::database::CONFIGURED;
+use crate::sqlite::setup::CONFIGURED;
 use crate::sqlite::{disk, vfs};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};

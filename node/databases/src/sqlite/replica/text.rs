@@ -131,7 +131,6 @@ mod tests {
 
     #[test]
     fn sqlite_finds_no_write_in_a_call_that_commits_nothing() {
-        assert!(*crate::sqlite::database::CONFIGURED);
         let connection = rusqlite::Connection::open_in_memory().unwrap();
         connection.execute_batch("CREATE TABLE t (a)").unwrap();
         let parts = [
