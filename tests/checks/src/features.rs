@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use crate::cargo;
 
 const MANIFEST: &str = "tests/features/Cargo.toml";
+const UNIFY: &str = "run `cargo run -p euston-checks -- unify-features`";
 const TARGET_SECTION: &str = "\n[dependencies]\n";
 const HOST_SECTION: &str = "\n[build-dependencies]\n";
 
@@ -24,14 +25,21 @@ struct Unit {
 /// The features of each dependency, separated by commas.
 type Features = BTreeMap<Unit, String>;
 
-/// Fails if a single member selects other features than the workspace.
+/// Fails if a single member selects other features than the workspace, or the host other features than the target.
 pub fn check(root: &Path) -> Result<()> {
     let mut report = String::new();
-    for (unit, selection) in differences(root, &tree(root, "--workspace")?)? {
+    let workspace = tree(root, "--workspace")?;
+    for unit in built_twice(&workspace).keys().filter(|unit| unit.for_host) {
+        report += &format!(
+            "\n{} is built again for macros or build scripts: {UNIFY}",
+            unit.name
+        );
+    }
+    for (unit, selection) in differences(root, &workspace)? {
         let remedy = if unit.is_member {
             "enable the missing ones in that package's dev-dependencies"
         } else {
-            "run `cargo run -p euston-checks -- unify-features`"
+            UNIFY
         };
         report += &format!(
             "\n`{selection}` rebuilds {} with other features: {remedy}",
@@ -48,19 +56,38 @@ pub fn unify(root: &Path) -> Result<()> {
     let manifest = std::fs::read_to_string(&path)?;
     let head = manifest.split(TARGET_SECTION).next().unwrap_or_default();
     std::fs::write(&path, head)?;
-    let workspace = tree(root, "--workspace")?;
     let mut listed = Features::new();
     // A listed crate brings its own dependencies, whose features can differ in turn.
     loop {
-        let before = listed.len();
-        let differing = differences(root, &workspace)?;
-        let missing = |(unit, _): &(Unit, String)| !unit.is_member && differing.contains_key(unit);
-        listed.extend(workspace.clone().into_iter().filter(missing));
-        if listed.len() == before {
+        let before = listed.clone();
+        let workspace = tree(root, "--workspace")?;
+        listed.extend(built_twice(&workspace));
+        if listed == before {
+            let differing = differences(root, &workspace)?;
+            let missing =
+                |(unit, _): &(Unit, String)| !unit.is_member && differing.contains_key(unit);
+            listed.extend(workspace.into_iter().filter(missing));
+        }
+        if listed == before {
             return Ok(());
         }
         std::fs::write(&path, format!("{head}{}", sections(&listed)))?;
     }
+}
+
+/// The dependencies whose features differ between host and target, with those of both. Cargo builds equal ones once.
+fn built_twice(workspace: &Features) -> Features {
+    let united = |(unit, own): (&Unit, &String)| {
+        let twin = Unit {
+            for_host: !unit.for_host,
+            ..unit.clone()
+        };
+        let other = workspace.get(&twin).filter(|other| *other != own)?;
+        let both =
+            BTreeSet::from_iter(own.split_terminator(',').chain(other.split_terminator(',')));
+        Some((unit.clone(), Vec::from_iter(both).join(",")))
+    };
+    workspace.iter().filter_map(united).collect()
 }
 
 /// The dependencies whose features vary, each with one selection of packages that shows it.
@@ -173,4 +200,19 @@ log = { version = "0.4", default-features = false, features = [] }
 syn-2 = { package = "syn", version = "2", default-features = false, features = ["full", "visit"] }
 "#;
     assert_eq!(sections(&parse(tree).unwrap()), expected);
+}
+
+#[test]
+fn host_and_target_get_the_features_of_both() {
+    let tree = "\
+root v0.2.0 (/root);
+|-- derive v1.0.0 (proc-macro);
+|   |-- log v0.4.2;std
+|   `-- syn v2.0.1;full,visit
+|-- log v0.4.2;std
+`-- syn v2.0.1;fold,full
+";
+    let row = r#"syn = { version = "2", default-features = false, features = ["fold", "full", "visit"] }"#;
+    let expected = format!("{TARGET_SECTION}{row}\n{HOST_SECTION}{row}\n");
+    assert_eq!(sections(&built_twice(&parse(tree).unwrap())), expected);
 }

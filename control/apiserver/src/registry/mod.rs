@@ -141,6 +141,8 @@ pub struct Registry {
     starting_pods: StartingPods,
 }
 
+euston_auto_traits::send_and_sync!(Registry: table, storage, admission, starting_pods);
+
 impl Registry {
     /// A registry over the table's kinds and the storage that their caches follow.
     pub fn new(table: Arc<Table>, storage: Arc<Storage>, admission: Admission) -> Self {

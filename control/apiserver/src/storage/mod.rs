@@ -169,6 +169,8 @@ pub struct Storage {
     leadership: watch::Receiver<Leadership>,
 }
 
+euston_auto_traits::send_and_sync!(Storage: store, encryption, key_value, feed, reached, leadership);
+
 impl Storage {
     /// Follows the store until `shutdown`; no kind is cached yet.
     ///

@@ -50,6 +50,8 @@ pub struct PodNet {
     tunnel_buffers: Arc<tunnel::Buffers>,
 }
 
+euston_auto_traits::send_and_sync!(PodNet: topology, observer, delivery, egress, sockets, brokers, router, listeners, tunnel_buffers);
+
 impl PodNet {
     /// A network without pods. Connections are relayed on the calling runtime.
     pub fn new(

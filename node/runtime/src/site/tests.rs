@@ -192,6 +192,10 @@ async fn a_large_file_is_streamed_whole_and_in_part() {
 
 #[tokio::test(start_paused = true)]
 async fn one_site_cannot_fill_the_cache_and_an_idle_one_leaves_it() {
+    // The paused clock would advance while other tests hold the permits for disk reads.
+    if test_support::passed_in_own_process() {
+        return;
+    }
     let text = "x".repeat(2 << 20);
     let names = Vec::from_iter((0..33).map(|number| format!("{number}.bin")));
     let files = Vec::from_iter(names.iter().map(|name| (name.as_str(), text.as_str())));

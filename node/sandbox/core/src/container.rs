@@ -60,6 +60,8 @@ pub struct Container {
     _owner: Arc<Owner>,
 }
 
+euston_auto_traits::send_and_sync!(Container: shared, _owner);
+
 /// Kills the container with its last handle.
 struct Owner(Arc<Shared>);
 

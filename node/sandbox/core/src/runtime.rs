@@ -89,6 +89,8 @@ pub struct Runtime {
     tenant: Tenant,
 }
 
+euston_auto_traits::send_and_sync!(Runtime: inner, source, tenant);
+
 /// What containers need of the runtime.
 pub(crate) struct Host {
     pub(crate) engine: Engine,

@@ -357,6 +357,10 @@ mod tests {
 
     #[test]
     fn what_is_handed_over_is_read_back_at_once_and_there_after_a_restart() {
+        // Another test's child process could inherit the log's lock, which raft-engine tries only once.
+        if test_support::passed_in_own_process() {
+            return;
+        }
         let dir = tempfile::tempdir().unwrap();
         let health = Arc::new(DiskHealth::new(dir.path()));
         let mut log = open(dir.path(), &health);

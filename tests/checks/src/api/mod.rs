@@ -4,6 +4,9 @@
 //! A change is compatible if every released fact still holds. Types are named by their released paths, so moving one behind a
 //! re-export or an alias changes no fact.
 //!
+//! `#[doc(hidden)]` does not exempt an item, because the aliases that keep released names are hidden. Only hidden crates and hidden
+//! modules named `internal` are left out, except for the types that a listed item exposes.
+//!
 //! The sources are parsed, not compiled. The check therefore misses auto traits such as `Send`, dyn compatibility, the output of
 //! macros and changes within dependencies. It rejects some compatible spellings: a renamed generic parameter, `impl Future` for
 //! `async`, or another path to an external type.
@@ -42,7 +45,12 @@ pub fn check(sources: &Path, released: &Path) -> Result<Listing> {
             index.add_crate(&target.name, &read(&target.src_path)?, &target.src_path)?;
         }
     }
-    let current = facts::list(&index, &released);
+    successor(&index, &released)
+}
+
+/// The listing that may replace `released`: one in which every released fact still holds.
+fn successor(index: &Index, released: &Listing) -> Result<Listing> {
+    let current = facts::list(index, released);
     let breaks = released.breaks(&current);
     ensure!(
         breaks.is_empty(),

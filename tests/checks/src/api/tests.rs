@@ -5,23 +5,36 @@ use super::*;
 #[test]
 fn the_released_api_is_unchanged() {
     let released = root().join(RELEASED);
-    assert!(Listing::parse(&read(&released).unwrap()).describes("raft_store::Config"));
+    let listing = Listing::parse(&read(&released).unwrap());
+    for path in ["raft_store::Config", "euston_link", "euston_sandbox_core"] {
+        assert!(listing.describes(path), "{path}");
+    }
     if let Err(error) = check(&root(), &released) {
         panic!("{error:#}");
     }
 }
 
-/// Compares two versions of the crate `a`. Text after `---` is the crate `b`.
+/// Loads the crate `a`. Text after `---` is the crate `b`.
+fn load(source: &str) -> Index {
+    let mut index = Index::default();
+    for (name, text) in ["a", "b"].into_iter().zip(source.split("---")) {
+        index.add_crate(name, text, Path::new("lib.rs")).unwrap();
+    }
+    index
+}
+
+/// Records each source in turn as a release, and returns the last listing.
+fn releases(sources: &[&str]) -> Result<Listing> {
+    let mut released = Listing::default();
+    for source in sources {
+        released = Listing::parse(&successor(&load(source), &released)?.to_string());
+    }
+    Ok(released)
+}
+
 fn breaks(old: &str, new: &str) -> Vec<String> {
-    let list = |source: &str, released: &Listing| {
-        let mut index = Index::default();
-        for (name, text) in ["a", "b"].into_iter().zip(source.split("---")) {
-            index.add_crate(name, text, Path::new("lib.rs")).unwrap();
-        }
-        facts::list(&index, released)
-    };
-    let released = Listing::parse(&list(old, &Listing::default()).to_string());
-    released.breaks(&list(new, &released))
+    let released = releases(&[old]).unwrap();
+    released.breaks(&facts::list(&load(new), &released))
 }
 
 /// A released source, a part of it, and its replacement.
@@ -133,6 +146,54 @@ fn additions_and_moves_are_accepted() {
         let new = old.replacen(part, replacement, 1);
         assert_ne!(*old, new);
         assert_eq!(breaks(old, &new), [""; 0], "{old} => {new}");
+    }
+}
+
+#[test]
+fn a_released_item_that_becomes_hidden_stays_in_later_recordings() {
+    let changes: &[Change] = &[
+        (STRUCT, "pub struct", "#[doc(hidden)] pub struct"),
+        (STRUCT, "pub x", "#[doc(hidden)] pub x"),
+        (ENUM, "A,", "#[doc(hidden)] A,"),
+        (FUNCTION, "pub fn", "#[doc(hidden)] pub fn"),
+        (METHOD, "pub fn", "#[doc(hidden)] pub fn"),
+        (TRAIT, "fn g", "#[doc(hidden)] fn g"),
+        (IMPL, "impl", "#[doc(hidden)] impl"),
+        (GLOB, "pub use", "#[doc(hidden)] pub use"),
+        ("pub mod m { pub struct S; }", "pub", "#[doc(hidden)] pub"),
+        (USED, "struct", "use b::S; --- #![doc(hidden)] pub struct"),
+        (
+            USED,
+            "struct S<T>(T);",
+            "use internal::S; #[doc(hidden)] pub mod internal { pub struct S<T>(T); }",
+        ),
+    ];
+    for &(old, part, replacement) in changes {
+        let new = old.replacen(part, replacement, 1);
+        assert_ne!(old, new);
+        assert_eq!(
+            releases(&[old, &new, &new]).unwrap().to_string(),
+            releases(&[old]).unwrap().to_string(),
+            "{new}"
+        );
+    }
+}
+
+#[test]
+fn a_recording_that_would_drop_a_released_item_is_refused() {
+    for (attribute, old, path) in [
+        ("#![doc(hidden)]", "pub struct S;", "a::S"),
+        (
+            "#[doc(hidden)]",
+            "pub mod internal { pub struct S; }",
+            "a::internal::S",
+        ),
+    ] {
+        let Err(error) = releases(&[old, &format!("{attribute} {old}")]) else {
+            panic!("{path} was dropped");
+        };
+        let report = format!("{path}\n  is no longer public");
+        assert!(error.to_string().contains(&report), "{error}");
     }
 }
 

@@ -258,7 +258,7 @@ fn a_forbidden_dependency_is_reported_with_its_rule() {
             "euston-agent",
             "wasmtime",
             false,
-            &["only [\"euston-sandbox-core\"] may"],
+            &["only [\"euston-sandbox-core\", \"test-features\"] may"],
         ),
         ("raft-store", "serde_json", false, &["no JSON"]),
         ("raft-store-etcd", "kube", false, &["no Kubernetes type"]),

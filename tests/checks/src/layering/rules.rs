@@ -15,6 +15,7 @@ pub const ALLOWED: &[Rule] = &[
         &["test-features"],
         "the checks compile no product code",
     ),
+    ("euston-auto-traits", &[], "it has only a macro"),
     ("test-support", &[], "the tests of every crate may use it"),
     (
         "euston-interfaces",
@@ -519,7 +520,12 @@ pub const ALLOWED: &[Rule] = &[
 ];
 
 /// Workspace crates that need no entry in a row of [`ALLOWED`]. [`NEVER`] still applies.
-pub const SHARED: &[&str] = &["euston-retry", "euston-shares", "test-support"];
+pub const SHARED: &[&str] = &[
+    "euston-auto-traits",
+    "euston-retry",
+    "euston-shares",
+    "test-support",
+];
 
 /// A crate, and further workspace crates that it may have as dev-dependencies.
 pub const ALLOWED_IN_TESTS: &[Rule] = &[
@@ -569,7 +575,7 @@ pub const ONLY: &[Rule] = &[
     ),
     (
         "wasmtime*",
-        &["euston-sandbox-core"],
+        &["euston-sandbox-core", "test-features"],
         "one crate controls what a guest may do",
     ),
     (

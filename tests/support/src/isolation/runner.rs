@@ -1,6 +1,7 @@
 //! Starts a process for each selected test, with the command line and output of the standard harness.
 
 use std::process::{Command, Stdio, exit};
+use std::time::Instant;
 use std::{env, fs, io};
 
 use libtest_mimic::{Arguments, Failed, Trial};
@@ -9,6 +10,9 @@ use super::{NETWORK, OWN, SHARED, namespace};
 
 /// Disables namespaces, to test what happens where they are forbidden.
 const NO_NAMESPACES: &str = "EUSTON_TEST_NO_NAMESPACES";
+
+/// A flag of the standard harness that libtest-mimic lacks.
+const REPORT_TIME: &str = "--report-time";
 
 /// Returns only if the standard harness is to run.
 pub extern "C" fn before_main() {
@@ -27,7 +31,7 @@ pub extern "C" fn before_main() {
 fn run_selected() -> io::Result<libtest_mimic::Conclusion> {
     // libtest-mimic knows only the older spelling.
     let words = env::args().map(|word| word.replace("--no-capture", "--nocapture"));
-    let mut arguments = Arguments::from_iter(words);
+    let mut arguments = Arguments::from_iter(words.filter(|word| word != REPORT_TIME));
     let threads = || env::var("RUST_TEST_THREADS").ok()?.parse().ok();
     arguments.test_threads = arguments.test_threads.or_else(threads);
     let network = available_network();
@@ -75,7 +79,11 @@ fn run(name: &str, network: &str, captures: bool) -> Result<(), Failed> {
         command.stdout(log.as_file().try_clone()?);
         command.stderr(log.as_file().try_clone()?);
     }
+    let started = Instant::now();
     let status = command.status()?;
+    if env::args().any(|word| word == REPORT_TIME) {
+        println!("test {name} took <{:.3}s>", started.elapsed().as_secs_f32());
+    }
     let output = fs::read(&log)?;
     let output = String::from_utf8_lossy(&output);
     if !status.success() {

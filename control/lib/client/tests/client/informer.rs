@@ -257,6 +257,10 @@ fn client_that_fails() -> Client {
 
 #[tokio::test(start_paused = true)]
 async fn a_failing_server_is_asked_ever_less_often() {
+    // A connection of any client in the process shortens the back-off.
+    if test_support::passed_in_own_process() {
+        return;
+    }
     let asked = Arc::new(AtomicUsize::new(0));
     let service = {
         let asked = asked.clone();

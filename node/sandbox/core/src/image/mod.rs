@@ -99,6 +99,8 @@ pub struct Image {
     optimized: OnceLock<Box<Linked>>,
 }
 
+euston_auto_traits::send_and_sync!(Image: info, digest, entries, memories, initial_bytes, code, tier, optimized);
+
 pub(crate) enum Linked {
     Component {
         http: Option<Http>,
