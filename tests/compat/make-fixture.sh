@@ -1,6 +1,6 @@
 #!/bin/sh
 # Has a released binary write a data directory, and a snapshot (format 1) or a backup, for tests/e2e/servers/compat.rs.
-# Needs kubectl, curl, openssl, iproute2, the built guests, and the right to create namespaces.
+# Needs kubectl, curl, openssl, age, iproute2, the built guests, and the right to create namespaces.
 #
 #   tests/compat/make-fixture.sh RELEASED_BINARY tests/compat/format-N.tar.gz
 set -eu
@@ -24,10 +24,14 @@ mount --bind "$work/id" /proc/sys/kernel/random/boot_id
 
 # Guests name their dependencies' source files. A replacement of the same length keeps them valid.
 examples=$here/../../wasm-examples
-sources=$(grep -ao "${CARGO_HOME:-$HOME/.cargo}/registry/src/[^/]*" "$examples/dist/spin-bank.wasm" | head -n 1)
+sources=$(grep -ao "${CARGO_HOME:-$HOME/.cargo}/registry/src/[^/]*" "$examples/dist/packer.wasm" | head -n 1)
 blank=$(printf %s "$sources" | tr -c / _)
 mkdir "$work/dist"
-for guest in hello spin-bank wasmcloud-probe; do
+case $format in
+    3) guests='hello spin-bank wasmcloud-probe' ;;
+    *) guests='hello packer' ;;
+esac
+for guest in $guests; do
     LC_ALL=C sed "s|$sources|$blank|g" "$examples/dist/$guest.wasm" >"$work/dist/$guest.wasm"
 done
 
@@ -53,7 +57,8 @@ for volume in "$work"/data/nodes/s1/volumes/*/; do
     printf kept >"$volume/note"
 done
 
-if [ "$format" -ge 3 ]; then
+# Later formats omit these large guests, because an encrypted backup cannot be compressed.
+if [ "$format" -eq 3 ]; then
     "$euston" image push "$work/dist/wasmcloud-probe.wasm" jar:v1
     kubectl apply -f "$here/data.yaml"
     kubectl wait pod/first --for=jsonpath='{.status.phase}'=Succeeded --timeout 120s
@@ -70,16 +75,30 @@ if [ "$format" -ge 3 ]; then
     done
 fi
 
+# The positional parameters become the files that the fixture has beside the data directory.
 case $format in
-    1) kind=snapshot saved=snapshot.db ;;
-    *) kind=backup saved=backup.tar ;;
+    1)
+        set -- snapshot.db
+        "$euston" snapshot save "$work/snapshot.db"
+        ;;
+    2 | 3)
+        set -- backup.tar
+        "$euston" backup save "$work/backup.tar"
+        ;;
+    *)
+        set -- backup.tar.age backup-key.txt migrations times
+        "$here/format-4/fill.sh" "$euston" "$work"
+        # This key protects nothing else.
+        age-keygen -o "$work/backup-key.txt"
+        "$euston" backup save "$work/backup.tar.age" --age-recipient "$(age-keygen -y "$work/backup-key.txt")"
+        age --decrypt -i "$work/backup-key.txt" -o "$work/backup.tar" "$work/backup.tar.age"
+        ;;
 esac
-"$euston" "$kind" save "$work/$saved"
 kill "$server"
 wait "$server"
 
 # Certificates and join tokens stay out of the repository, and compiled code is specific to a machine.
 rm -rf "$work"/data/pki "$work"/data/tokens "$work"/data/kubeconfig "$work"/data/*code "$work"/data/nodes/s1/pods/*
 # Since format 2 the CA's key encrypts the Secrets. This CA protects nothing else.
-[ "$kind" = snapshot ] || tar -xf "$work/$saved" -C "$work/data" pki
-tar -czf "$archive" -C "$work" data "$saved"
+[ "$format" -eq 1 ] || tar -xf "$work/backup.tar" -C "$work/data" pki
+tar -czf "$archive" -C "$work" data "$@"

@@ -1,5 +1,7 @@
 //! Data that released versions stored. `tests/compat/make-fixture.sh` writes the fixtures; format 1 is that of commit
-//! 2145b01f, format 2 that of bf12ffce, and format 3 that of f6a9dad3.
+//! 2145b01f, format 2 that of bf12ffce, format 3 that of f6a9dad3, and format 4 that of 695dacbb.
+
+mod format_4;
 
 use std::fs::{self, File};
 use std::path::Path;

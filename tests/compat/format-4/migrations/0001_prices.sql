@@ -1,0 +1,2 @@
+CREATE TABLE prices (amount INTEGER);
+INSERT INTO prices VALUES (7);
