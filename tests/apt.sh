@@ -14,6 +14,8 @@ apt_prepare() {
     trap 'exit 1' INT TERM
     cd "$apt_work" || exit
     mkdir -p lists/partial cache
+    # The update then fetches only lists that have changed.
+    cp -p /var/lib/apt/lists/*_* lists/ 2>/dev/null || true
     apt_run apt-get -qq update
 }
 

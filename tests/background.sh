@@ -2,7 +2,7 @@
 # Runs commands beside the sourcing script. On exit it stops them, and removes the temporary directory $scratch.
 
 scratch=$(mktemp -d)
-declare -A background_pids=()
+declare -gA background_pids=()
 
 stop_background() {
     local pid

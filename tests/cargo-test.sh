@@ -2,15 +2,17 @@
 # Like `cargo test --no-fail-fast`, but runs the test programs concurrently and prints the time of each.
 # The default set uses it, because it must not need nextest.
 #
-#   tests/cargo-test.sh [ARGS OF cargo test...]       EUSTON_TEST_JOBS: programs at a time, default 2
+#   tests/cargo-test.sh [ARGS OF cargo test...]
+#
+# EUSTON_TEST_JOBS is the number of programs at a time, by default 2. With EUSTON_TEST_TIMES set, it prints each test's time.
 #
 # Cargo builds and selects the programs, and calls this script as their runner. The runner only records each command with
 # its directory and environment. The recorded commands run after cargo has finished.
 set -euo pipefail
 shopt -s nullglob
 
-# These start clusters of processes, and keep the cores busy by themselves.
-exclusive=(euston/journeys)
+# These keep the cores busy by themselves, or wait for low-priority threads.
+exclusive=(euston/journeys euston-sandbox/sandbox)
 # These start first, so that none runs alone at the end.
 long=(raft-store/raft_store euston-tests/integration)
 
@@ -26,6 +28,10 @@ record() {
     [[ " ${long[*]} " != *" $name "* ]] || group=long
     # These tests wait for their clusters much of the time, so one per core would leave the cores idle.
     [[ $name != euston/journeys ]] || export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))}
+    if [[ ${EUSTON_TEST_TIMES:-} ]]; then
+        # The flag is unstable. Only the test program sees this variable, not the compiler.
+        set -- env RUSTC_BOOTSTRAP=1 "$@" -Z unstable-options --report-time
+    fi
     job=$queue/$group/$program
     mkdir -p "$job"
     echo "$name" >"$job/name"
@@ -67,6 +73,8 @@ if [[ ! $jobs =~ ^[1-9][0-9]*$ ]]; then
     echo "EUSTON_TEST_JOBS must be a positive number, not '$jobs'" >&2
     exit 2
 fi
+# The tests of a program share its limit on open files.
+ulimit -Sn hard 2>/dev/null || true
 self=$(cd "$(dirname "$0")" && pwd)/${0##*/}
 queue=$(mktemp -d)
 trap 'rm -rf "$queue"' EXIT

@@ -1,24 +1,66 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # Fetches every tool of `tests/run.sh --all` into target/tools, and builds the guests that are not written in Rust.
 # After a failure it continues with the other tools, and exits with 1.
-set -eu
+#
+#   tests/fetch-tools.sh [--extended]      also what `tests/run.sh --extended` needs
+set -euo pipefail
 cd "$(dirname "$0")/.."
 
+languages=(go assemblyscript python)
+case $* in
+'') python_flags=(--template) typescript_flags=(--application) ;;
+--extended) python_flags=() typescript_flags=() languages+=(c javascript spin_python) ;;
+*)
+    echo "usage: tests/fetch-tools.sh [--extended]" >&2
+    exit 2
+    ;;
+esac
+tools=$PWD/target/tools
 status=0
+
 prepare() {
-    echo "--- $*"
-    timeout --foreground 2400 "$@" && return
-    echo "FAILED $*" >&2
-    status=1
+    local started=$SECONDS
+    if timeout --foreground 2400 "$@"; then
+        echo "--- $* ($((SECONDS - started)) s)"
+    else
+        echo "FAILED $*" >&2
+        status=1
+    fi
 }
 
+# expire TOOL INPUT...: deletes target/tools/TOOL and TOOL-VERSION if the files that they were made from have changed.
+expire() {
+    local stamp=$tools/.inputs-${1//\//-} digest
+    digest=$(find "${@:2}" -name __pycache__ -prune -o -type f -exec sha256sum {} + | LC_ALL=C sort | sha256sum)
+    [[ ! -e $stamp || $(<"$stamp") != "$digest" ]] || return 0
+    rm -rf "${tools:?}/$1" "$tools/$1"-[0-9]*
+    echo "$digest" >"$stamp"
+}
+
+mkdir -p "$tools"
 for tool in nextest kubectl etcd databases clients s3 pebble oidc prometheus browser; do
+    expire "$tool" "tests/fetch-$tool.sh" tests/apt.sh
     prepare "tests/fetch-$tool.sh"
 done
-prepare tests/fetch-toolchains.sh all
-prepare wasm-examples/languages/build.sh c go assemblyscript javascript python spin_python
-prepare tests/frameworks/rust/fetch.sh
-for language in python typescript; do
-    prepare "tests/frameworks/$language/fetch.sh" "$PWD/target/tools/frameworks/$language"
+expire toolchains tests/fetch-toolchains.sh
+prepare tests/fetch-toolchains.sh "${languages[@]}"
+
+expire guests tests/fetch-toolchains.sh wasm-examples/languages
+mkdir -p "$tools/guests" wasm-examples/dist
+for language in "${languages[@]}"; do
+    guest=wasm-examples/dist/greet-$language.wasm kept=$tools/guests/$language.wasm
+    rm -f "$guest"
+    if [[ -e $kept ]]; then
+        cp "$kept" "$guest"
+    else
+        prepare wasm-examples/languages/build.sh "$language"
+        [[ ! -e $guest ]] || { cp "$guest" "$kept.new" && mv "$kept.new" "$kept"; }
+    fi
 done
+
+prepare tests/frameworks/rust/fetch.sh
+expire frameworks/python tests/frameworks/python/fetch.sh cli/adapters/python/{build.py,euston_build}
+prepare tests/frameworks/python/fetch.sh "$tools/frameworks/python" "${python_flags[@]}"
+expire frameworks/typescript tests/frameworks/typescript/fetch.sh cli/adapters/typescript/{build.mjs,build}
+prepare tests/frameworks/typescript/fetch.sh "$tools/frameworks/typescript" "${typescript_flags[@]}"
 exit "$status"

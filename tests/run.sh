@@ -1,13 +1,16 @@
 #!/usr/bin/env bash
-# Builds and runs the tests. See CONTRIBUTING.md for the two sets, and for running a single test.
+# Builds and runs the tests. See CONTRIBUTING.md for the sets, and for running a single test.
 #
-#   tests/run.sh                                       the default set; needs rustup and a C compiler
-#   tests/run.sh --all [ARGS OF cargo nextest run...]  also the tests that need outside tools, which it fetches, or root
+#   tests/run.sh                       the default set; needs rustup and a C compiler
+#   tests/run.sh --all [ARGS...]       also the tests that need outside tools, which it fetches, or root
+#   tests/run.sh --extended [ARGS...]  only the tests that are slow by nature
+#
+# ARGS are those of `cargo nextest run`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-if (($#)) && [[ $1 != --all ]]; then
-    echo "usage: tests/run.sh [--all]" >&2
+if (($#)) && [[ $1 != --all && $1 != --extended ]]; then
+    echo "usage: tests/run.sh [--all | --extended]" >&2
     echo "For one test: cargo test -p PACKAGE [--test PROGRAM] NAME" >&2
     exit 2
 fi
@@ -27,31 +30,37 @@ run_default() {
     in_background guests wasm-examples/build.sh "${guests[@]}"
     cargo test --no-run "${targets[@]}"
     wait_for guests
-    tests/cargo-test.sh "${targets[@]}" -- --skip needs_setup:: || status=$?
+    tests/cargo-test.sh "${targets[@]}" -- --skip needs_setup:: --skip nightly:: || status=$?
     [[ ! -s $EUSTON_SKIP_LOG ]] || status=1
 }
 
-run_all() {
+# run_with_tools --all|--extended ARGS...
+run_with_tools() {
     # `--test '*'` includes the programs with `test = false`. Cargo would ignore it beside `--tests` or `--all-targets`.
-    local targets=(--locked --workspace --lib --bins --test '*' --examples --features euston-tests/bench) packages
+    local targets=(--locked --workspace --lib --bins --test '*' --examples) profile=default fetch=(tests/fetch-tools.sh) packages
+    if [[ $1 == --extended ]]; then
+        profile=extended
+        fetch+=(--extended)
+    fi
     packages=$(tests/missing-packages.sh)
     if [[ $packages ]]; then
         echo "MISSING system packages. On Debian, run: sudo apt-get update && sudo apt-get install $packages" | tee -a "$EUSTON_SKIP_LOG" >&2
         [[ ${CI:-} != true ]]
     fi
-    in_background tools tests/fetch-tools.sh
+    in_background tools "${fetch[@]}"
     in_background guests wasm-examples/build.sh
     cargo test --no-run "${targets[@]}"
     wait_for guests
     wait_for tools || [[ ${CI:-} != true ]]
     echo "Built after $SECONDS s."
     # Most of the time goes to tests that wait for their clusters, so one per core would leave the cores idle.
-    export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) + 2))}
-    PATH=$PATH:$PWD/target/tools/nextest/bin cargo nextest run "${targets[@]}" "$@" || status=$?
+    export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) + 4))}
+    export EUSTON_TEST_SHARED_CODE=$scratch/code
+    PATH=$PATH:$PWD/target/tools/nextest/bin cargo nextest run --profile "$profile" "${targets[@]}" "${@:2}" || status=$?
 }
 
 if (($#)); then
-    run_all "${@:2}"
+    run_with_tools "$@"
 else
     run_default
 fi

@@ -24,18 +24,24 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile default
-      - uses: Swatinem/rust-cache@v2
+      - run: sudo install -d -o "$USER" /var/cache/euston-ci
+      - uses: actions/cache/restore@v4
         with:
-          workspaces: |
-            .
-            wasm-examples
-          save-if: ${{ github.ref == 'refs/heads/main' }}
+          path: /var/cache/euston-ci
+          key: ci-${{ github.sha }}
+          restore-keys: ci-
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-nextest@0.9.132,cargo-deny@0.19.0
+      - run: sudo chown -R root:root /var/cache/euston-ci
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
       - name: Let the cache read what root has built
-        run: sudo chown -R "$USER" ~/.cargo target wasm-examples/target
+        run: sudo chown -R "$USER" /var/cache/euston-ci
+      - uses: actions/cache/save@v4
+        if: github.ref == 'refs/heads/main'
+        with:
+          path: /var/cache/euston-ci
+          key: ci-${{ github.sha }}
 
   fuzz-targets:
     runs-on: ubuntu-24.04

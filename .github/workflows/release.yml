@@ -23,6 +23,9 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile default
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
 
+  extended:
+    uses: ./.github/workflows/extended.yml
+
   package:
     strategy:
       matrix:
@@ -102,7 +105,7 @@ jobs:
 
   publish:
     if: github.ref_type == 'tag'
-    needs: [test, package]
+    needs: [test, extended, package]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

@@ -37,26 +37,44 @@ fn server(image: &str) -> Value {
     json!({ "name": "main", "image": image, "ports": [{ "containerPort": 80 }] })
 }
 
-/// The guests of `wasm-examples/languages`.
+const TODAY: &str = "/etc/menu/today";
+
 #[tokio::test]
 async fn guests_of_other_toolchains_run() {
-    let cluster = Cluster::start(&[]);
-    let client = cluster.client().await;
-    let pods: Api<Pod> = Api::namespaced(client.clone(), "default");
-    menu(&client).await;
-    let today = "/etc/menu/today";
-    for (language, says, args, code) in [
-        ("c", "C.\n", &[today, "/none"][..], 1),
-        ("go", "Go.\n", &[today, "/none"], 1),
-        ("python", "Python.\n", &[today], 0),
+    check_languages(&[
+        ("go", "Go.\n", &[TODAY, "/none"], 1),
+        ("python", "Python.\n", &[TODAY], 0),
         (
             "assemblyscript",
             "AssemblyScript.\n",
             &["one", "two", "three"],
             3,
         ),
-        ("javascript", "JavaScript.\n", &[], 0),
-    ] {
+    ])
+    .await;
+}
+
+/// Zig builds the C library from source, and `frameworks` runs another JavaScript guest.
+mod nightly {
+    use super::{TODAY, check_languages};
+
+    #[tokio::test]
+    async fn guests_of_zig_and_jco_run() {
+        check_languages(&[
+            ("c", "C.\n", &[TODAY, "/none"], 1),
+            ("javascript", "JavaScript.\n", &[], 0),
+        ])
+        .await;
+    }
+}
+
+/// Runs guests of `wasm-examples/languages`. Each case has the end of the greeting, the arguments and the exit code.
+async fn check_languages(cases: &[(&str, &str, &[&str], i64)]) {
+    let cluster = Cluster::start(&[]);
+    let client = cluster.client().await;
+    let pods: Api<Pod> = Api::namespaced(client.clone(), "default");
+    menu(&client).await;
+    for &(language, says, args, code) in cases {
         let guest = format!("greet-{language}");
         let file = format!(
             "{}/../wasm-examples/dist/{guest}.wasm",

@@ -30,12 +30,12 @@ mod volumes;
 mod workloads;
 
 use std::io::{BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::time::Instant;
 
-use euston_tests::wait::{PATIENCE, pause_after};
+use euston_tests::wait::{PATIENCE, pause_after_command};
 
 use crate::cluster::{Cluster, finish};
 use steps::STEPS;
@@ -55,7 +55,7 @@ const LOOKS: &[&str] = &[
     "top ",
 ];
 
-/// The name of a kubectl, its version, and where it is.
+/// A kubectl: its version, and where it is.
 struct Kubectl {
     version: String,
     path: PathBuf,
@@ -69,25 +69,16 @@ fn at_hand() -> Vec<Kubectl> {
     let mut found = Vec::new();
     for name in ["kubectl-1.32", "kubectl-1.37"] {
         let path = tools.join(name).join("kubectl");
-        match client_version(&path) {
-            Some(version) => found.push(Kubectl {
-                version,
+        match path.is_file() {
+            true => found.push(Kubectl {
+                version: name.to_owned(),
                 path,
                 envs: &[],
             }),
-            None => test_support::missing(&format!("{name}; run tests/fetch-kubectl.sh")),
+            false => test_support::missing(&format!("{name}; run tests/fetch-kubectl.sh")),
         }
     }
     found
-}
-
-fn client_version(path: &Path) -> Option<String> {
-    let out = Command::new(path)
-        .args(["version", "--client"])
-        .output()
-        .ok()?;
-    let text = String::from_utf8_lossy(&out.stdout).into_owned();
-    Some(text.lines().next()?.to_owned())
 }
 
 impl Kubectl {
@@ -158,7 +149,7 @@ impl Kubectl {
             if is_as_expected || !may_come || start.elapsed() > PATIENCE {
                 break (success, text);
             }
-            std::thread::sleep(pause_after(start.elapsed()));
+            std::thread::sleep(pause_after_command(start.elapsed()));
         };
         assert_eq!(success, succeeds, "{version}: kubectl {line}\n{text}");
         assert!(

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use euston_tests::wait::PATIENCE;
 pub use test_support::loopback::free_port;
 
+use super::shared_code::SharedCode;
+
 /// The program under test, which Cargo builds before the tests.
 pub fn binary() -> PathBuf {
     env!("CARGO_BIN_EXE_euston").into()
@@ -49,7 +51,7 @@ pub struct Cluster {
     child: Child,
     ports: (u16, u16),
     pub dir: PathBuf,
-    _own: Option<tempfile::TempDir>,
+    _own: Option<(Option<SharedCode>, tempfile::TempDir)>,
 }
 
 impl Cluster {
@@ -62,8 +64,9 @@ impl Cluster {
     pub fn start_with_env(args: &[&str], env: &[(&str, &str)]) -> Self {
         let own = tempfile::tempdir().unwrap();
         let dir = own.path().join("data");
+        let code = SharedCode::link_into(&dir);
         let mut cluster = Self::start_in(&dir, (free_port(), free_port()), args, env);
-        cluster._own = Some(own);
+        cluster._own = Some((code, own));
         cluster
     }
 

@@ -29,6 +29,11 @@ where
 }
 
 /// The pause before the next attempt. It grows with the wait, because an attempt may start a process such as kubectl.
-pub fn pause_after(waited: Duration) -> Duration {
+fn pause_after(waited: Duration) -> Duration {
     (waited / 4).clamp(Duration::from_millis(2), Duration::from_millis(250))
+}
+
+/// The pause before a command runs again. Starting kubectl alone takes a tenth of a second of CPU time.
+pub fn pause_after_command(waited: Duration) -> Duration {
+    (waited / 2).clamp(Duration::from_millis(100), Duration::from_secs(1))
 }

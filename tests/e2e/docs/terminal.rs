@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use euston_tests::wait::{PATIENCE, pause_after};
+use euston_tests::wait::{PATIENCE, pause_after_command};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::markdown::Page;
@@ -250,6 +250,6 @@ fn repeat<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
         let first = first.get_or_insert_with(|| last.clone());
         let is_late = started.elapsed() > patience;
         assert!(!is_late, "{what}\nfirst seen:\n{first}\nlast seen:\n{last}");
-        std::thread::sleep(pause_after(started.elapsed()));
+        std::thread::sleep(pause_after_command(started.elapsed()));
     }
 }

@@ -180,15 +180,20 @@ async fn hono_express_and_common_packages_run_unchanged() {
     check_logs(&project, &cluster, "express", &logged).await;
 }
 
-#[test]
-fn the_template_is_tested_and_deployed() {
-    let Some(project) = Project::template("typescript") else {
-        return;
-    };
-    let cluster = Cluster::start(&[]);
-    let app = project.deploy(&cluster, &["--node-port", "31834"]);
-    assert!(!app.stderr.contains("the top level uses"), "{}", app.stderr);
-    app.check_template_routes();
-    let report = succeed(project.command("npm").arg("test"));
-    assert!(report.contains("pass 1"), "{report}");
+/// This builds and compiles a further copy of the engine. The adapter's `check.sh` runs the template's unit test.
+mod nightly {
+    use super::{Cluster, Project, succeed};
+
+    #[test]
+    fn the_template_is_tested_and_deployed() {
+        let Some(project) = Project::template("typescript") else {
+            return;
+        };
+        let cluster = Cluster::start(&[]);
+        let app = project.deploy(&cluster, &["--node-port", "31834"]);
+        assert!(!app.stderr.contains("the top level uses"), "{}", app.stderr);
+        app.check_template_routes();
+        let report = succeed(project.command("npm").arg("test"));
+        assert!(report.contains("pass 1"), "{report}");
+    }
 }

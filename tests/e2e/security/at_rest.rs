@@ -35,7 +35,8 @@ fn open_up(dir: &Path) {
 
 #[test]
 fn dev_makes_a_new_and_an_existing_directory_private() {
-    let cluster = Cluster::start(&[]);
+    // The harness may have created the first directory.
+    let cluster = Cluster::start(&[]).kill_and_start_empty();
     assert_eq!(accessible(&cluster.dir), "");
     open_up(&cluster.dir);
     let cluster = cluster.kill_and_restart();

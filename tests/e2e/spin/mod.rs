@@ -346,31 +346,6 @@ async fn single_files_get_variables_buckets_and_storage_without_set_up() {
 }
 
 #[tokio::test]
-async fn python_runs_although_it_imports_spins_whole_world() {
-    let file = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../wasm-examples/dist/greet-spin_python.wasm"
-    );
-    if !std::path::Path::new(file).exists() {
-        return test_support::missing(
-            "its guest; run wasm-examples/languages/build.sh spin_python",
-        );
-    }
-    let cluster = Cluster::start(&[]);
-    let url = deploy(
-        &cluster,
-        &[
-            file,
-            "--name=python",
-            "--env=SPIN_VARIABLE_NAME=Python",
-            "--node-port=31406",
-        ],
-    );
-    expect(&url, "/", "Hello, Python! Visit 1.").await;
-    expect(&url, "/", "Visit 2.").await;
-}
-
-#[tokio::test]
 async fn a_request_without_memory_gets_503_and_an_event() {
     let cluster = Cluster::start(&[]);
     let client = cluster.client().await;
@@ -397,4 +372,34 @@ async fn a_request_without_memory_gets_503_and_an_event() {
         found.items.first().map(drop).ok_or_else(String::new)
     })
     .await;
+}
+
+/// This builds and compiles a further copy of the interpreter.
+mod nightly {
+    use super::{Cluster, deploy, expect};
+
+    #[tokio::test]
+    async fn python_runs_although_it_imports_spins_whole_world() {
+        let file = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../wasm-examples/dist/greet-spin_python.wasm"
+        );
+        if !std::path::Path::new(file).exists() {
+            return test_support::missing(
+                "its guest; run wasm-examples/languages/build.sh spin_python",
+            );
+        }
+        let cluster = Cluster::start(&[]);
+        let url = deploy(
+            &cluster,
+            &[
+                file,
+                "--name=python",
+                "--env=SPIN_VARIABLE_NAME=Python",
+                "--node-port=31406",
+            ],
+        );
+        expect(&url, "/", "Hello, Python! Visit 1.").await;
+        expect(&url, "/", "Visit 2.").await;
+    }
 }

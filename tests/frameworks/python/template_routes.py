@@ -4,6 +4,7 @@ import hashlib
 import os
 import random
 import time
+import urllib.request
 
 import flask
 from app import app
@@ -28,6 +29,23 @@ def number():
 @app.post("/digest")
 def digest():
     return hashlib.sha256(flask.request.get_data()).hexdigest()
+
+
+@app.get("/call")
+def call():
+    try:
+        return urllib.request.urlopen(flask.request.args["url"], timeout=60).read()
+    except OSError as error:
+        return str(error)
+
+
+@app.post("/reset/<then>")
+def reset(then):
+    connection = db.connect()
+    connection.execute("DELETE FROM counters")
+    if then != "forget":
+        getattr(connection, then)()
+    return ""
 
 
 @app.get("/stream")

@@ -105,7 +105,11 @@ async fn a_wasmcloud_guest_uses_buckets_blobs_config_and_logging() {
     assert!(dir.path().join("blobs/jar/moved").is_file());
 }
 
-#[tokio::test]
-async fn a_c_guest_needs_no_compiler_process() {
-    crate::compiler::assert_compiled_in_process(&["greet-c"]).await;
+/// Zig builds the C library from source.
+mod nightly {
+
+    #[tokio::test]
+    async fn a_c_guest_needs_no_compiler_process() {
+        crate::compiler::assert_compiled_in_process(&["greet-c"]).await;
+    }
 }
