@@ -25,12 +25,14 @@ pub(super) fn document(resources: &[&ResourceDoc]) -> Value {
             (name, value)
         })
         .collect();
-    json!({
+    let mut document = json!({
         "swagger": "2.0",
         "info": { "title": "Kubernetes", "version": API_VERSION },
-        "paths": paths,
-        "definitions": schemas,
-    })
+    });
+    // `json!` would copy these.
+    document["paths"] = paths.into();
+    document["definitions"] = schemas.into();
+    document
 }
 
 fn definition(name: &str, schema: Value) -> Value {
@@ -170,16 +172,17 @@ fn operation(of: &Operation) -> Value {
         }
     };
     let (group, version, kind) = &of.kind;
-    json!({
+    let mut value = json!({
         "tags": [of.tag],
         "description": of.description,
         "operationId": of.id,
         "schemes": ["https"],
         "consumes": consumes,
         "produces": produces,
-        "parameters": parameters,
-        "responses": responses,
         "x-kubernetes-action": of.action,
         KINDS: kind_json(group, version, kind),
-    })
+    });
+    value["parameters"] = parameters.into();
+    value["responses"] = responses.into();
+    value
 }

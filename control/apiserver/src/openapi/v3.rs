@@ -23,12 +23,14 @@ pub(super) fn document(resources: &[&ResourceDoc]) -> Value {
             (name, value)
         })
         .collect();
-    json!({
+    let mut document = json!({
         "openapi": "3.0.0",
         "info": { "title": "Kubernetes", "version": API_VERSION },
-        "paths": paths,
-        "components": { "schemas": schemas },
-    })
+    });
+    // `json!` would copy these.
+    document["paths"] = paths.into();
+    document["components"]["schemas"] = schemas.into();
+    document
 }
 
 fn definition(name: &str, schema: Value) -> Value {
@@ -93,16 +95,16 @@ fn operation(of: &Operation) -> Value {
         "tags": [of.tag],
         "description": of.description,
         "operationId": of.id,
-        "parameters": of.query.iter().map(|p| parameter(p, "query")).collect::<Vec<_>>(),
-        "responses": of.answers.iter().map(|(code, description, answer)| {
-            ((*code).to_owned(), json!({
-                "description": description,
-                "content": content(answer, of.streams),
-            }))
-        }).collect::<Map<_, _>>(),
         "x-kubernetes-action": of.action,
-        KINDS: kind_json(group, version, kind),
     });
+    value[KINDS] = kind_json(group, version, kind);
+    value["parameters"] = of.query.iter().map(|p| parameter(p, "query")).collect();
+    let responses = of.answers.iter().map(|(code, description, answer)| {
+        let mut response = json!({ "description": description });
+        response["content"] = content(answer, of.streams);
+        (*code, response)
+    });
+    value["responses"] = responses.collect();
     if let Some(body) = &of.body {
         value["requestBody"] = request_body(body);
     }

@@ -5,7 +5,7 @@ pub mod documents;
 mod snapshot;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::response::Response;
 use bytes::Bytes;
@@ -60,19 +60,39 @@ impl Document {
     }
 }
 
-/// All discovery documents for one generation of the table. They are small.
-pub struct Discovery {
-    aggregated: BTreeMap<&'static str, Document>,
-    classic: BTreeMap<String, Document>,
-    /// The legacy documents in protobuf.
+/// Groups in the order of discovery, with the kinds of each version.
+type Groups<'k> = Vec<(&'k str, BTreeMap<&'k str, Vec<&'k Kind>>)>;
+
+/// The legacy documents by path.
+struct Legacy {
+    json: BTreeMap<String, Document>,
     protobuf: BTreeMap<String, Document>,
 }
 
+/// The discovery documents for one generation of the table. Each form is built on its first request.
+pub struct Discovery {
+    kinds: Vec<Arc<Kind>>,
+    others: Vec<Version>,
+    aggregated_core: OnceLock<Document>,
+    aggregated_named: OnceLock<Document>,
+    legacy: OnceLock<Legacy>,
+}
+
 impl Discovery {
-    /// Builds the documents for the local kinds and for the aggregated versions in `others`.
-    pub fn new<'k>(kinds: impl Iterator<Item = &'k Arc<Kind>>, others: &'k [Version]) -> Self {
+    /// Describes the local kinds and the aggregated versions in `others`.
+    pub fn new<'k>(kinds: impl Iterator<Item = &'k Arc<Kind>>, others: &[Version]) -> Self {
+        Discovery {
+            kinds: kinds.cloned().collect(),
+            others: others.to_vec(),
+            aggregated_core: OnceLock::new(),
+            aggregated_named: OnceLock::new(),
+            legacy: OnceLock::new(),
+        }
+    }
+
+    fn groups(&self) -> Groups<'_> {
         let mut groups: BTreeMap<&str, BTreeMap<&str, Vec<&Kind>>> = BTreeMap::new();
-        for kind in kinds {
+        for kind in &self.kinds {
             let names = &kind.names;
             groups
                 .entry(&names.group)
@@ -81,27 +101,47 @@ impl Discovery {
                 .or_default()
                 .push(kind);
         }
-        for other in others {
+        for other in &self.others {
             let versions = groups.entry(&other.group).or_default();
             versions.entry(&other.version).or_default();
         }
         // kubectl resolves a bare resource name to the first group that has it, and many operators define `databases`.
-        let mut groups = Vec::from_iter(&groups);
-        groups.sort_by_key(|(group, _)| **group == euston_data::names::GROUP);
-        let mut classic = BTreeMap::new();
+        let mut groups = Vec::from_iter(groups);
+        groups.sort_by_key(|(group, _)| *group == euston_data::names::GROUP);
+        groups
+    }
+
+    fn aggregated(&self, core: bool) -> &Document {
+        let (slot, others) = match core {
+            true => (&self.aggregated_core, &[][..]),
+            false => (&self.aggregated_named, &self.others[..]),
+        };
+        slot.get_or_init(|| {
+            let mut groups = self.groups();
+            groups.retain(|(group, _)| group.is_empty() == core);
+            Document::new(&aggregated(&groups, others), AGGREGATED)
+        })
+    }
+
+    fn legacy(&self) -> &Legacy {
+        self.legacy.get_or_init(|| self.build_legacy())
+    }
+
+    fn build_legacy(&self) -> Legacy {
+        let mut json = BTreeMap::new();
         let mut protobuf = BTreeMap::new();
         let mut add = |path: String, value: Value| {
             if let Some(document) = Document::protobuf(&value) {
                 protobuf.insert(path.clone(), document);
             }
-            classic.insert(path, Document::new(&value, "application/json"));
+            json.insert(path, Document::new(&value, "application/json"));
         };
         add(
             "/api".to_owned(),
             json!({ "kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": [] }),
         );
         let mut api_groups = Vec::new();
-        for &(group, versions) in &groups {
+        for (group, versions) in &self.groups() {
             let order = sorted_versions(versions.keys().copied());
             for (version, kinds) in versions {
                 let (path, group_version) = if group.is_empty() {
@@ -138,20 +178,7 @@ impl Discovery {
             "/apis".to_owned(),
             json!({ "kind": "APIGroupList", "apiVersion": "v1", "groups": api_groups }),
         );
-        let (core, named): (Vec<_>, Vec<_>) =
-            groups.into_iter().partition(|(group, _)| group.is_empty());
-        let aggregated = BTreeMap::from([
-            ("/api", Document::new(&aggregated(&core, &[]), AGGREGATED)),
-            (
-                "/apis",
-                Document::new(&aggregated(&named, others), AGGREGATED),
-            ),
-        ]);
-        Discovery {
-            aggregated,
-            classic,
-            protobuf,
-        }
+        Legacy { json, protobuf }
     }
 
     /// The response for `/`: a list of paths.
@@ -165,7 +192,7 @@ impl Discovery {
             "/readyz",
             "/version",
         ];
-        let documents = self.classic.keys().map(String::as_str);
+        let documents = self.legacy().json.keys().map(String::as_str);
         let paths: Vec<&str> = documents.chain(OTHERS).collect();
         respond::json(StatusCode::OK, json!({ "paths": paths }).to_string())
     }
@@ -173,12 +200,17 @@ impl Discovery {
     /// The discovery document at a path, if there is one.
     pub fn respond(&self, path: &str, headers: &HeaderMap) -> Option<Response> {
         let path = path.trim_end_matches('/');
-        let document = match self.aggregated.get(path) {
-            Some(document) if wants_aggregated(headers) => document,
-            _ => match negotiate::plain(headers) {
-                Encoding::Json => self.classic.get(path)?,
-                Encoding::Protobuf => self.protobuf.get(path).or_else(|| self.classic.get(path))?,
-            },
+        if !path.starts_with("/api") {
+            return None;
+        }
+        let document = if matches!(path, "/api" | "/apis") && wants_aggregated(headers) {
+            self.aggregated(path == "/api")
+        } else {
+            let Legacy { json, protobuf } = self.legacy();
+            match negotiate::plain(headers) {
+                Encoding::Json => json.get(path)?,
+                Encoding::Protobuf => protobuf.get(path).or_else(|| json.get(path))?,
+            }
         };
         let known = headers.get(IF_NONE_MATCH).and_then(|v| v.to_str().ok());
         let mut response = if known == Some(document.etag.as_str()) {
@@ -259,7 +291,7 @@ fn resource_list(group_version: &str, kinds: &[&Kind]) -> Value {
     })
 }
 
-fn aggregated(groups: &[(&&str, &BTreeMap<&str, Vec<&Kind>>)], others: &[Version]) -> Value {
+fn aggregated(groups: &Groups<'_>, others: &[Version]) -> Value {
     let items: Vec<Value> = groups
         .iter()
         .map(|(group, versions)| {
@@ -269,28 +301,32 @@ fn aggregated(groups: &[(&&str, &BTreeMap<&str, Vec<&Kind>>)], others: &[Version
                 .filter_map(|version| Some((version, versions.get(version)?)))
                 .map(|(version, kinds)| {
                     let mut others = others.iter();
-                    let other = others.find(|o| (&*o.group, &*o.version) == (**group, version));
+                    let other = others.find(|o| (&*o.group, &*o.version) == (*group, version));
                     let (resources, is_known) = match other {
                         None => (kinds.iter().map(|k| aggregated_resource(k)).collect(), true),
                         Some(other) => (others_resources(other), other.resources.is_some()),
                     };
                     let freshness = if is_known { "Current" } else { "Stale" };
-                    json!({ "version": version, "resources": resources, "freshness": freshness })
+                    let mut listed = json!({ "version": version, "freshness": freshness });
+                    listed["resources"] = Value::Array(resources);
+                    listed
                 })
                 .collect();
             let mut meta = json!({ "creationTimestamp": null });
             if !group.is_empty() {
                 meta["name"] = json!(group);
             }
-            json!({ "metadata": meta, "versions": versions })
+            Value::from_iter([("metadata", meta), ("versions", versions.into())])
         })
         .collect();
-    json!({
+    let mut list = json!({
         "kind": "APIGroupDiscoveryList",
         "apiVersion": "apidiscovery.k8s.io/v2",
         "metadata": {},
-        "items": items,
-    })
+    });
+    // `json!` would copy them.
+    list["items"] = items.into();
+    list
 }
 
 /// Converts an aggregated server's resource list to the aggregated discovery format.
@@ -381,7 +417,7 @@ fn aggregated_resource(kind: &Kind) -> Value {
                 })
             })
             .collect();
-        resource["subresources"] = json!(subs);
+        resource["subresources"] = subs.into();
     }
     resource
 }

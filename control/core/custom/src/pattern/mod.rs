@@ -10,6 +10,9 @@ mod alphabet;
 mod parse;
 mod sets;
 
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+
 use regex::{Regex, RegexBuilder};
 
 use alphabet::Alphabet;
@@ -19,6 +22,10 @@ const COMPILED_BYTES_MAX: usize = 1 << 20;
 
 /// Steps that building a pattern's character sets may take. A Unicode category takes up to 4,000.
 const SET_STEPS_MAX: usize = 1 << 20;
+
+/// How many compiled patterns are kept for reuse, and the length of the longest one.
+const RECENT_MAX: usize = 16;
+const RECENT_SOURCE_BYTES_MAX: usize = 4096;
 
 const TOO_LARGE: &str = "expression too large";
 
@@ -102,7 +109,23 @@ pub fn pattern(text: &str) -> Result<Regex, String> {
     build(&parsed.write(&parsed.sets).ok_or(TOO_LARGE)?)
 }
 
+/// A schema repeats a few patterns many times, and is compiled both to validate and to serve it.
 fn build(source: &str) -> Result<Regex, String> {
+    static RECENT: Mutex<VecDeque<Regex>> = Mutex::new(VecDeque::new());
+    let recent = || RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(regex) = recent().iter().find(|regex| regex.as_str() == source) {
+        return Ok(regex.clone());
+    }
+    let regex = compile(source)?;
+    if source.len() <= RECENT_SOURCE_BYTES_MAX {
+        let mut recent = recent();
+        recent.push_front(regex.clone());
+        recent.truncate(RECENT_MAX);
+    }
+    Ok(regex)
+}
+
+fn compile(source: &str) -> Result<Regex, String> {
     let built = RegexBuilder::new(source)
         .size_limit(COMPILED_BYTES_MAX)
         .build();
