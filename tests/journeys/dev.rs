@@ -357,6 +357,28 @@ async fn an_extended_resource_is_allocatable_while_it_is_in_the_capacity() {
 }
 
 #[tokio::test]
+async fn a_new_cluster_serves_every_built_in_kind_when_it_is_ready() {
+    let home = tempfile::tempdir().unwrap();
+    let dev = Dev::start(home.path(), &["--cloud-provider=local"]).await;
+    let client = dev.client().await;
+    let collections = [
+        "cloud.euston.dev/v1/nodepools",
+        "core.spinkube.dev/v1alpha1/spinappexecutors",
+        "eventing.knative.dev/v1/triggers",
+        "gateway.networking.k8s.io/v1/grpcroutes",
+        "serving.knative.dev/v1beta1/domainmappings",
+        "sources.knative.dev/v1/pingsources",
+    ];
+    let lists = collections.map(async |collection| {
+        let request = http::Request::get(format!("/apis/{collection}"));
+        let listed = client.request_text(request.body(Vec::new()).unwrap()).await;
+        listed.expect(collection);
+    });
+    futures::future::join_all(lists).await;
+    dev.interrupt().await;
+}
+
+#[tokio::test]
 async fn a_users_folder_keeps_its_files_and_its_mode() {
     let home = tempfile::tempdir().unwrap();
     let (home, folder) = (home.path(), home.path().join("project"));

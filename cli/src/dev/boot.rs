@@ -33,7 +33,7 @@ pub(crate) struct Cluster {
     /// The API, in process, with all rights.
     pub(crate) admin: Client,
     agents: Vec<Agent>,
-    plane: Plane,
+    pub(super) plane: Plane,
 }
 
 /// Starts all components, independent ones concurrently.

@@ -81,6 +81,7 @@ async fn serve(
             )
         })??;
     let ready = started.elapsed();
+    cluster.plane.kinds_served().await;
     let _recorded = record(cluster);
     euston_machine::systemd::ready();
     let mut summary = Summary::new(cluster, args, ready);

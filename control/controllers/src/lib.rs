@@ -104,6 +104,28 @@ const NAMESPACE_RETRY: RateLimit = RateLimit {
     most: Duration::from_secs(15),
 };
 
+/// The collection paths of the kinds that the controllers define when they start, such as Trigger and HTTPRoute.
+pub fn defined_collections() -> Vec<String> {
+    let sets = [
+        eventing::definitions::all(),
+        gateway::definitions::all(),
+        knative::definitions::all(),
+        spinapp::definitions::all(),
+    ];
+    // A controller reports its invalid definitions.
+    let definitions = sets.into_iter().flatten().flatten();
+    definitions
+        .filter_map(|definition| {
+            let spec = definition.spec;
+            let version = &spec.versions.first()?.name;
+            Some(format!(
+                "/apis/{}/{version}/{}",
+                spec.group, spec.names.plural
+            ))
+        })
+        .collect()
+}
+
 /// Runs all controllers until `shutdown`. `pods` must be
 /// [`all_pods`](euston_client::pods::all_pods).
 ///

@@ -17,7 +17,7 @@ use super::{Object, warn};
 
 /// How long a kind may take to be served after the manifests have defined it.
 const DEFINED_KIND_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same for other custom kinds. Controllers install some definitions, such as SpinApp, while the cluster starts.
+/// The same for other custom kinds, whose definitions another client may just have applied.
 const CUSTOM_KIND_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the server may validate objects with the previous schema of a changed definition.
 const SCHEMA_TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,7 +11,7 @@ use crate::knative::definitions::{column, number, with_conditions};
 ///
 /// # Errors
 /// Only if the JSON in this file is invalid.
-pub(super) fn all() -> serde_json::Result<Vec<CustomResourceDefinition>> {
+pub(crate) fn all() -> serde_json::Result<Vec<CustomResourceDefinition>> {
     let all = Kind::ALL.map(definition);
     all.iter().map(euston_json::from_value).collect()
 }

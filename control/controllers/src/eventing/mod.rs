@@ -8,7 +8,7 @@
 
 mod backlogs;
 mod caches;
-mod definitions;
+pub(crate) mod definitions;
 mod object;
 mod pings;
 mod plan;

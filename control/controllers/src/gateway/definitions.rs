@@ -302,7 +302,7 @@ fn definition(
     }))
 }
 
-pub(super) fn all() -> serde_json::Result<Vec<CustomResourceDefinition>> {
+pub(crate) fn all() -> serde_json::Result<Vec<CustomResourceDefinition>> {
     let (both, hostnames) = (["v1", "v1beta1"], [("Hostnames", ".spec.hostnames")]);
     let of_class = [
         ("Controller", ".spec.controllerName"),

@@ -4,7 +4,7 @@
 //! [`status`] and [`addresses`] are pure. See docs/guides/gateway.md.
 
 mod addresses;
-mod definitions;
+pub(crate) mod definitions;
 mod install;
 pub(crate) mod secrets;
 mod status;

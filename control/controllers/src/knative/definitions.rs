@@ -15,7 +15,7 @@ use crate::builtin::MANAGED_BY;
 ///
 /// # Errors
 /// Only if the JSON in this file is invalid, which a test rules out.
-pub(super) fn all() -> Result<Vec<CustomResourceDefinition>, serde_json::Error> {
+pub(crate) fn all() -> Result<Vec<CustomResourceDefinition>, serde_json::Error> {
     let template = json!({"template": template()});
     let with_traffic = json!({"template": template["template"], "traffic": traffic(true)});
     let latest = [

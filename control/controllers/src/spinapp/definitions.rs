@@ -14,7 +14,7 @@ pub(super) fn resource(kind: &str) -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk(GROUP, "v1alpha1", kind))
 }
 
-pub(super) fn all() -> serde_json::Result<Vec<CustomResourceDefinition>> {
+pub(crate) fn all() -> serde_json::Result<Vec<CustomResourceDefinition>> {
     let (app, executor) = (include_str!("spinapp.json"), include_str!("executor.json"));
     Ok(vec![definition(APP, app)?, definition(EXECUTOR, executor)?])
 }

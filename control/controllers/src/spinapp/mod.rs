@@ -5,7 +5,7 @@
 mod app;
 mod buckets;
 mod data;
-mod definitions;
+pub(crate) mod definitions;
 mod objects;
 mod plan;
 mod runtime_config;

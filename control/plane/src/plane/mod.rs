@@ -1,6 +1,7 @@
 //! A control plane in this process: the API server on its port, and controllers and scheduler where the store leads.
 
 mod data_log;
+mod defined_kinds;
 mod heartbeat;
 mod leading;
 mod parts;
@@ -67,6 +68,7 @@ pub struct Plane {
     pub data: euston_data_log::Service,
     pub(crate) health: euston_health::Health,
     events: Events,
+    has_cloud: bool,
     /// Ends controllers and scheduler.
     working: CancellationToken,
     /// Ends watches and the caches.
@@ -88,6 +90,7 @@ impl Plane {
         routes: impl FnOnce(&ApiServer, &euston_data_log::Service) -> Routes,
     ) -> anyhow::Result<Self> {
         let (working, serving) = (CancellationToken::new(), CancellationToken::new());
+        let has_cloud = config.cloud.is_some();
         let ca_pem = config.pki.authority.ca_pem();
         let node_client = HttpsClient::new(ca_pem, Some(&config.pki.node_client))?;
         let front_proxy = FrontProxy {
@@ -214,6 +217,7 @@ impl Plane {
             data,
             health,
             events,
+            has_cloud,
             working,
             serving,
             accepting,
@@ -229,6 +233,11 @@ impl Plane {
     /// The API, in process, with all rights.
     pub fn admin(&self) -> kube::Client {
         self.api.client("kubernetes-admin", &[MASTERS])
+    }
+
+    /// Waits until the API serves the kinds that the controllers define, so that a new cluster accepts them.
+    pub async fn kinds_served(&self) {
+        defined_kinds::served(&self.admin(), self.has_cloud).await;
     }
 
     /// Waits for the long deliveries in progress, before [`Self::stop_events`].

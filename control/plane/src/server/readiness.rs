@@ -20,6 +20,7 @@ impl Server {
     pub async fn ready(&self) -> anyhow::Result<()> {
         if self.origin == Origin::First {
             self.first_tokens().await?;
+            self.plane.kinds_served().await;
         }
         match (self.has_node, self.origin) {
             (false, _) => {}
