@@ -21,17 +21,24 @@ fi
 
 # shellcheck source=tests/background.sh
 . tests/background.sh
-export EUSTON_SKIP_LOG=$scratch/skipped
+export EUSTON_SKIP_LOG=$scratch/skipped EUSTON_TEST_SHARED_CODE=$scratch/code
 status=0
+mapfile -t guests <tests/default-guests.txt
 
 run_default() {
-    local targets=(--locked --workspace --tests) guests
-    mapfile -t guests <tests/default-guests.txt
+    local targets=(--locked --workspace --tests)
     in_background guests wasm-examples/build.sh "${guests[@]}"
     cargo test --no-run "${targets[@]}"
     wait_for guests
     tests/cargo-test.sh "${targets[@]}" -- --skip needs_setup:: --skip nightly:: || status=$?
     [[ ! -s $EUSTON_SKIP_LOG ]] || status=1
+}
+
+# In one build with the others, the default set's guests would get other features, and each set would build them again.
+# shellcheck disable=SC2317 # in_background calls it.
+build_all_guests() {
+    wasm-examples/build.sh "${guests[@]}"
+    wasm-examples/build.sh --except "${guests[@]}"
 }
 
 # run_with_tools --all|--extended ARGS...
@@ -48,14 +55,15 @@ run_with_tools() {
         [[ ${CI:-} != true ]]
     fi
     in_background tools "${fetch[@]}"
-    in_background guests wasm-examples/build.sh
+    in_background guests build_all_guests
     cargo test --no-run "${targets[@]}"
     wait_for guests
     wait_for tools || [[ ${CI:-} != true ]]
     echo "Built after $SECONDS s."
     # Most of the time goes to tests that wait for their clusters, so one per core would leave the cores idle.
     export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) + 4))}
-    export EUSTON_TEST_SHARED_CODE=$scratch/code
+    # Without bytecode, each start of a client would compile its libraries again.
+    unset PYTHONDONTWRITEBYTECODE
     PATH=$PATH:$PWD/target/tools/nextest/bin cargo nextest run --profile "$profile" "${targets[@]}" "${@:2}" || status=$?
 }
 

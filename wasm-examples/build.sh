@@ -2,7 +2,8 @@
 # Builds guests into dist/NAME.wasm (components, WASI 0.2 or 0.3) and dist/NAME.wasip1.wasm
 # (core modules, WASI 0.1). Installs the two Rust targets if they are missing.
 #
-#   wasm-examples/build.sh [NAME...]     default: all guests
+#   wasm-examples/build.sh [NAME...]              default: all guests
+#   wasm-examples/build.sh --except NAME...
 set -eu
 cd "$(dirname "$0")"
 
@@ -12,6 +13,18 @@ modules="$commands"
 components="$components hello-p3 toolbox-p3 spin-hello spin-bank spin-shop-api spin-databases-async netcheck spin-probe-async spin-middleware wasmcloud-probe wasmcloud-async messenger messenger-async"
 modules="$modules spin-shop-files spin-databases spin-probe"
 
+if [ "${1:-}" = --except ]; then
+    shift
+    excluded=" $* "
+    set --
+    for name in $components $modules; do
+        case "$excluded$* " in
+            *" $name "*) ;;
+            *) set -- "$@" "$name" ;;
+        esac
+    done
+    [ $# -gt 0 ] || exit 0
+fi
 if [ $# -gt 0 ]; then
     all_components=" $components " all_modules=" $modules "
     components="" modules=""

@@ -5,6 +5,8 @@ export CI=true PATH=$PATH:/usr/sbin:/sbin
 cache=$(realpath -m "${EUSTON_CI_CACHE:-/var/cache/euston-ci}")
 # Some steps run as other users.
 umask 022
+# Without bytecode, each start of pip would compile it again.
+unset PYTHONDONTWRITEBYTECODE
 
 install_packages() {
     local missing packages

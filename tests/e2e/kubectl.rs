@@ -1,6 +1,29 @@
 //! Stock kubectl 1.32 and 1.37, from `tests/fetch-kubectl.sh`.
 //! Both run the same table of commands (`steps.rs`).
 
+/// Makes a test of a long function for each kubectl. That of the oldest one is in the extended set.
+macro_rules! test_with_each_kubectl {
+    ($function:ident) => {
+        mod $function {
+            #[test]
+            fn newest() {
+                if let Some(kubectl) = $crate::kubectl::at_hand().last() {
+                    super::$function(kubectl);
+                }
+            }
+
+            mod nightly {
+                #[test]
+                fn oldest() {
+                    if let Some(kubectl) = $crate::kubectl::at_hand().first() {
+                        super::super::$function(kubectl);
+                    }
+                }
+            }
+        }
+    };
+}
+
 mod access;
 mod apps;
 mod batch;
@@ -56,6 +79,7 @@ const LOOKS: &[&str] = &[
 ];
 
 /// A kubectl: its version, and where it is.
+#[derive(Clone)]
 struct Kubectl {
     version: String,
     path: PathBuf,
@@ -183,22 +207,20 @@ fn stock_kubectl_does_what_its_users_expect() {
     }
 }
 
-#[test]
-fn stock_kubectl_runs_jobs_and_scales() {
+fn stock_kubectl_runs_jobs_and_scales(kubectl: &Kubectl) {
     let cluster = Cluster::start(&[]);
     cluster.push_guests(&["counter", "crasher", "envprint", "hello"]);
-    for (i, kubectl) in at_hand().iter().enumerate() {
-        let namespace = format!("v{i}");
-        let create = format!("create namespace {namespace}");
-        kubectl.expect(&cluster, "default", &create, "", (true, "created"));
-        for (line, input, succeeds, prints) in batch::STEPS {
-            kubectl.expect(&cluster, &namespace, line, input, (*succeeds, prints));
-        }
-        // Pods that a Job has not counted must not block the deletion of the namespace.
-        let delete = format!("delete namespace {namespace} --timeout=50s");
-        kubectl.expect(&cluster, "default", &delete, "", (true, "deleted"));
+    let namespace = "test";
+    let create = format!("create namespace {namespace}");
+    kubectl.expect(&cluster, "default", &create, "", (true, "created"));
+    for (line, input, succeeds, prints) in batch::STEPS {
+        kubectl.expect(&cluster, namespace, line, input, (*succeeds, prints));
     }
+    // Pods that a Job has not counted must not block the deletion of the namespace.
+    let delete = format!("delete namespace {namespace} --timeout=50s");
+    kubectl.expect(&cluster, "default", &delete, "", (true, "deleted"));
 }
+test_with_each_kubectl!(stock_kubectl_runs_jobs_and_scales);
 
 #[test]
 fn stock_kubectl_asks_and_says_who_may_do_what() {
@@ -249,42 +271,36 @@ fn bearer(kubectl: &Kubectl, cluster: &Cluster, namespace: &str) {
     check("get pods", false, "You must be logged in to the server");
 }
 
-#[test]
-fn kinds_without_a_controller_are_checked_listed_and_described() {
+fn kinds_without_a_controller_are_checked_listed_and_described(kubectl: &Kubectl) {
     let cluster = Cluster::start(&[]);
-    for (i, kubectl) in at_hand().iter().enumerate() {
-        let namespace = format!("objects{i}");
-        let create = format!("create namespace {namespace}");
-        kubectl.expect(&cluster, "default", &create, "", (true, "created"));
-        for (line, input, succeeds, prints) in objects::STEPS.iter().chain(seldom::STEPS) {
-            kubectl.expect(&cluster, &namespace, line, input, (*succeeds, prints));
-        }
+    let namespace = "objects";
+    let create = format!("create namespace {namespace}");
+    kubectl.expect(&cluster, "default", &create, "", (true, "created"));
+    for (line, input, succeeds, prints) in objects::STEPS.iter().chain(seldom::STEPS) {
+        kubectl.expect(&cluster, namespace, line, input, (*succeeds, prints));
     }
 }
+test_with_each_kubectl!(kinds_without_a_controller_are_checked_listed_and_described);
 
-#[test]
-fn workloads_are_kept_rolled_out_and_rolled_back() {
+fn workloads_are_kept_rolled_out_and_rolled_back(kubectl: &Kubectl) {
     let cluster = Cluster::start(&["--nodes", "2"]);
     cluster.push_guests(&["hello"]);
-    for (i, kubectl) in at_hand().iter().enumerate() {
-        let namespace = format!("workloads{i}");
-        let create = format!("create namespace {namespace}");
-        kubectl.expect(&cluster, "default", &create, "", (true, "created"));
-        for (line, input, succeeds, prints) in workloads::STEPS {
-            kubectl.expect(&cluster, &namespace, line, input, (*succeeds, prints));
-        }
+    let namespace = "workloads";
+    let create = format!("create namespace {namespace}");
+    kubectl.expect(&cluster, "default", &create, "", (true, "created"));
+    for (line, input, succeeds, prints) in workloads::STEPS {
+        kubectl.expect(&cluster, namespace, line, input, (*succeeds, prints));
     }
 }
+test_with_each_kubectl!(workloads_are_kept_rolled_out_and_rolled_back);
 
-#[test]
-fn kinds_that_users_define_are_kinds_like_any_other() {
+fn kinds_that_users_define_are_kinds_like_any_other(kubectl: &Kubectl) {
     let cluster = Cluster::start(&[]);
-    for kubectl in &at_hand() {
-        for (line, input, succeeds, prints) in custom::STEPS {
-            kubectl.expect(&cluster, "default", line, input, (*succeeds, prints));
-        }
+    for (line, input, succeeds, prints) in custom::STEPS {
+        kubectl.expect(&cluster, "default", line, input, (*succeeds, prints));
     }
 }
+test_with_each_kubectl!(kinds_that_users_define_are_kinds_like_any_other);
 
 #[test]
 fn helm_installs_upgrades_and_removes_a_chart_with_a_kind_of_its_own() {
@@ -480,40 +496,38 @@ fn get_w_prints_every_change_in_order_until_it_is_stopped() {
     }
 }
 
-#[test]
-fn applications_of_knative_run_unchanged_and_sleep_when_nobody_asks() {
+fn applications_of_knative_run_unchanged_and_sleep_when_nobody_asks(kubectl: &Kubectl) {
     let cluster = Cluster::start(&[]);
     cluster.push_guests(&["hello"]);
-    for (i, kubectl) in at_hand().iter().enumerate() {
-        let namespace = format!("v{i}");
-        let run = |steps: &[steps::Step]| {
-            for (line, input, succeeds, prints) in steps {
-                kubectl.expect(&cluster, &namespace, line, input, (*succeeds, prints));
-            }
-        };
-        let create = format!("create namespace {namespace}");
-        kubectl.expect(&cluster, "default", &create, "", (true, "created"));
-        run(knative::DEPLOY);
-        let url = "get ksvc hello -o jsonpath={.status.url}";
-        let (_, url) = kubectl.run(&cluster, &namespace, url, "");
-        knative::answers(&url, "Hello, blue!");
-        let mapped = url.replace(&format!("hello.{namespace}."), "shop.");
-        knative::answers(&mapped, "Hello, blue!");
-        run(knative::CHANGE);
-        // Once the node has the change, any two consecutive responses come from different
-        // revisions.
-        let end = Instant::now() + PATIENCE;
-        loop {
-            let both = [knative::ask(&url), knative::ask(&url)].concat();
-            if both.contains("Hello, blue!") && both.contains("Hello, green!") {
-                break;
-            }
-            assert!(Instant::now() < end, "{both}");
+    let namespace = "test";
+    let run = |steps: &[steps::Step]| {
+        for (line, input, succeeds, prints) in steps {
+            kubectl.expect(&cluster, namespace, line, input, (*succeeds, prints));
         }
-        knative::answers(&url.replace("hello.", "new-hello."), "Hello, green!");
-        run(knative::SLEEP);
-        let woken = [knative::ask(&url), knative::ask(&url)].concat();
-        assert_eq!(woken.matches("HTTP/1.1 200 ").count(), 2, "{woken}");
-        run(knative::END);
+    };
+    let create = format!("create namespace {namespace}");
+    kubectl.expect(&cluster, "default", &create, "", (true, "created"));
+    run(knative::DEPLOY);
+    let url = "get ksvc hello -o jsonpath={.status.url}";
+    let (_, url) = kubectl.run(&cluster, namespace, url, "");
+    knative::answers(&url, "Hello, blue!");
+    let mapped = url.replace(&format!("hello.{namespace}."), "shop.");
+    knative::answers(&mapped, "Hello, blue!");
+    run(knative::CHANGE);
+    // Once the node has the change, any two consecutive responses come from different
+    // revisions.
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let both = [knative::ask(&url), knative::ask(&url)].concat();
+        if both.contains("Hello, blue!") && both.contains("Hello, green!") {
+            break;
+        }
+        assert!(Instant::now() < end, "{both}");
     }
+    knative::answers(&url.replace("hello.", "new-hello."), "Hello, green!");
+    run(knative::SLEEP);
+    let woken = [knative::ask(&url), knative::ask(&url)].concat();
+    assert_eq!(woken.matches("HTTP/1.1 200 ").count(), 2, "{woken}");
+    run(knative::END);
 }
+test_with_each_kubectl!(applications_of_knative_run_unchanged_and_sleep_when_nobody_asks);

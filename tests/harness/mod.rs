@@ -8,7 +8,7 @@ pub mod cluster;
 pub mod events;
 pub mod installation;
 pub mod route_table;
-mod shared_code;
+pub mod shared_code;
 pub mod site;
 pub mod traffic;
 pub mod web;

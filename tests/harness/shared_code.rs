@@ -1,4 +1,4 @@
-//! Lets the development clusters of one run of `tests/run.sh --all` compile each guest once.
+//! Lets the development clusters of one run of `tests/run.sh` compile each guest once.
 //!
 //! A new cluster gets the shared key, and hard links to the code of those that have ended. Servers and agents compile their own.
 

@@ -10,13 +10,12 @@ use crate::cluster::{Cluster, binary, finish, free_port};
 use crate::web::get_once;
 
 /// Keeps boto3 from looking for real credentials.
-const ENVIRONMENT: [&str; 6] = [
+const ENVIRONMENT: [&str; 5] = [
     "AWS_ACCESS_KEY_ID=test",
     "AWS_SECRET_ACCESS_KEY=test",
     "AWS_EC2_METADATA_DISABLED=true",
     "MOTO_EC2_LOAD_DEFAULT_AMIS=false",
     "NO_PROXY=127.0.0.1",
-    "PYTHONDONTWRITEBYTECODE=1",
 ];
 
 struct Process(Child);

@@ -16,6 +16,7 @@ use super::markdown::Page;
 use super::read;
 use super::steps::{Run, Step, matches, steps};
 use crate::cluster::finish;
+use crate::harness::shared_code::SharedCode;
 use crate::harness::site::EVICTION;
 use crate::templates::{in_repository, offline, share_rust_cache};
 
@@ -88,7 +89,9 @@ impl Terminal {
             })
         };
         assert!(runs().any(|run| run.expected.is_some()), "no output");
+        let _code;
         if !runs().any(|run| starts_a_cluster(&run.command)) {
+            _code = SharedCode::link_into(&self.home.path().join(".cluster"));
             self.start("euston dev --data-dir .cluster", Some("Ready after"));
             self.run("export KUBECONFIG=$PWD/.cluster/kubeconfig")
                 .unwrap();

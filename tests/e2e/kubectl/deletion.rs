@@ -1,6 +1,6 @@
 //! `kubectl delete` returns although the deleted pods are replaced under the same names.
 
-use super::at_hand;
+use super::Kubectl;
 use crate::cluster::Cluster;
 
 const SET: &str = r#"
@@ -19,8 +19,7 @@ spec:
 const READY: &str = "wait statefulset/db --for=jsonpath={.status.readyReplicas}=16 --timeout=60s";
 const UIDS: &str = r#"get pods -o jsonpath={range.items[*]}{.metadata.name}={.metadata.uid},{end}"#;
 
-#[test]
-fn any_set_of_replicas_is_deleted_and_replaced() {
+fn any_set_of_replicas_is_deleted_and_replaced(kubectl: &Kubectl) {
     let cluster = Cluster::start(&["--nodes", "2"]);
     cluster.push_guests(&["hello"]);
     let all: Vec<u32> = (0..16).collect();
@@ -32,39 +31,38 @@ fn any_set_of_replicas_is_deleted_and_replaced() {
         &[14, 9, 4],
         &all,
     ];
-    for (i, kubectl) in at_hand().iter().enumerate() {
-        let namespace = format!("deletion{i}");
-        let run = |line: &str, input: &str, prints: &str, retry: bool| {
-            kubectl.does(&cluster, &namespace, line, input, (true, prints), retry)
-        };
+    let namespace = "deletion";
+    let run = |line: &str, input: &str, prints: &str, retry: bool| {
+        kubectl.does(&cluster, namespace, line, input, (true, prints), retry)
+    };
+    run(
+        &format!("create namespace {namespace}"),
+        "",
+        "created",
+        false,
+    );
+    run("apply -f -", SET, "created", false);
+    run(READY, "", "met", false);
+    for ordinals in sets {
+        let before = run(UIDS, "", "db-15=", false);
+        let names: Vec<_> = ordinals.iter().map(|n| format!("db-{n}")).collect();
         run(
-            &format!("create namespace {namespace}"),
+            &format!("delete pod {} --timeout=30s", names.join(" ")),
             "",
-            "created",
+            "deleted",
             false,
         );
-        run("apply -f -", SET, "created", false);
         run(READY, "", "met", false);
-        for ordinals in sets {
-            let before = run(UIDS, "", "db-15=", false);
-            let names: Vec<_> = ordinals.iter().map(|n| format!("db-{n}")).collect();
-            run(
-                &format!("delete pod {} --timeout=30s", names.join(" ")),
-                "",
-                "deleted",
-                false,
+        let after = run(UIDS, "", "db-15=", false);
+        for pod in before.split_terminator(',') {
+            let (name, _) = pod.split_once('=').unwrap();
+            let was_deleted = names.iter().any(|deleted| deleted == name);
+            assert!(
+                after.contains(&format!("{name}=")),
+                "{name} is missing: {after}"
             );
-            run(READY, "", "met", false);
-            let after = run(UIDS, "", "db-15=", false);
-            for pod in before.split_terminator(',') {
-                let (name, _) = pod.split_once('=').unwrap();
-                let was_deleted = names.iter().any(|deleted| deleted == name);
-                assert!(
-                    after.contains(&format!("{name}=")),
-                    "{name} is missing: {after}"
-                );
-                assert_eq!(after.contains(pod), !was_deleted, "{pod}: {after}");
-            }
+            assert_eq!(after.contains(pod), !was_deleted, "{pod}: {after}");
         }
     }
 }
+test_with_each_kubectl!(any_set_of_replicas_is_deleted_and_replaced);

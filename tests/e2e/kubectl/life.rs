@@ -204,21 +204,19 @@ const STEPS: &[Step] = &[
     ),
 ];
 
-#[test]
-fn pods_are_asked_told_debugged_and_resized() {
+fn pods_are_asked_told_debugged_and_resized(kubectl: &Kubectl) {
     let cluster = Cluster::start(&[]);
     cluster.push_guests(&["toolbox", "hello"]);
     let again = cluster.push(&crate::cluster::guest("toolbox.wasm"), "toolbox:v2");
     assert!(again.status.success());
-    for (i, kubectl) in at_hand().iter().enumerate() {
-        let namespace = format!("life{i}");
-        let create = format!("create namespace {namespace}");
-        kubectl.expect(&cluster, "default", &create, "", (true, "created"));
-        for (line, input, succeeds, prints) in STEPS {
-            kubectl.expect(&cluster, &namespace, line, input, (*succeeds, prints));
-        }
+    let namespace = "life";
+    let create = format!("create namespace {namespace}");
+    kubectl.expect(&cluster, "default", &create, "", (true, "created"));
+    for (line, input, succeeds, prints) in STEPS {
+        kubectl.expect(&cluster, namespace, line, input, (*succeeds, prints));
     }
 }
+test_with_each_kubectl!(pods_are_asked_told_debugged_and_resized);
 
 #[test]
 fn somebody_types_at_a_terminal() {

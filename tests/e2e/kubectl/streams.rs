@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use euston_tests::wait::PATIENCE;
 
-use super::{Kubectl, Watching, at_hand};
+use super::{Kubectl, Watching};
 use crate::cluster::Cluster;
 use crate::web;
 
@@ -141,37 +141,37 @@ const SPDY: &[(&str, &str)] = &[
     ("KUBECTL_PORT_FORWARD_WEBSOCKETS", "false"),
 ];
 
-#[test]
-fn streams_reach_into_pods_over_websockets() {
-    reach(&[]);
+fn streams_reach_into_pods_over_websockets(kubectl: &Kubectl) {
+    reach(kubectl, &[]);
 }
+test_with_each_kubectl!(streams_reach_into_pods_over_websockets);
 
-#[test]
-fn streams_reach_into_pods_over_spdy() {
-    reach(SPDY);
+fn streams_reach_into_pods_over_spdy(kubectl: &Kubectl) {
+    reach(kubectl, SPDY);
 }
+test_with_each_kubectl!(streams_reach_into_pods_over_spdy);
 
-fn reach(envs: &'static [(&'static str, &'static str)]) {
+fn reach(kubectl: &Kubectl, envs: &'static [(&'static str, &'static str)]) {
     let cluster = Cluster::start(&[]);
     cluster.push_guests(&["toolbox", "hello"]);
-    for (i, mut kubectl) in at_hand().into_iter().enumerate() {
-        kubectl.envs = envs;
-        let kubectl = &kubectl;
-        let namespace = format!("v{i}");
-        let create = format!("create namespace {namespace}");
-        kubectl.expect(&cluster, "default", &create, "", (true, "created"));
-        for (line, input, succeeds, prints) in STEPS {
-            let line = line.replace("NS", &namespace);
-            kubectl.expect(&cluster, &namespace, &line, input, (*succeeds, prints));
-        }
-        much(kubectl, &cluster, &namespace);
-        copies(kubectl, &cluster, &namespace);
-        for target in ["pod/web", "service/web"] {
-            forwards(kubectl, &cluster, &namespace, target);
-        }
-        let delete = format!("delete namespace {namespace} --timeout=50s");
-        kubectl.expect(&cluster, "default", &delete, "", (true, "deleted"));
+    let kubectl = &Kubectl {
+        envs,
+        ..kubectl.clone()
+    };
+    let namespace = "test";
+    let create = format!("create namespace {namespace}");
+    kubectl.expect(&cluster, "default", &create, "", (true, "created"));
+    for (line, input, succeeds, prints) in STEPS {
+        let line = line.replace("NS", namespace);
+        kubectl.expect(&cluster, namespace, &line, input, (*succeeds, prints));
     }
+    much(kubectl, &cluster, namespace);
+    copies(kubectl, &cluster, namespace);
+    for target in ["pod/web", "service/web"] {
+        forwards(kubectl, &cluster, namespace, target);
+    }
+    let delete = format!("delete namespace {namespace} --timeout=50s");
+    kubectl.expect(&cluster, "default", &delete, "", (true, "deleted"));
 }
 
 /// Megabytes both ways, without a loss.

@@ -28,7 +28,7 @@ trap 'rm -rf "$work"' EXIT
 for parent in $parents; do
     project=$root/$parent/typescript stamp=$dir/inputs-${parent#*/}
     inputs=$(cat "$0" "$project/package.json" "$cli/adapters/typescript"/package*.json | cksum)
-    [ -d "$dir/cache" ] && [ -d "$dir/npm" ] || rm -f "$dir"/inputs-*
+    if [ ! -d "$dir/cache" ] || [ ! -d "$dir/npm" ]; then rm -f "$dir"/inputs-*; fi
     [ "$(cat "$stamp" 2>/dev/null)" != "$inputs" ] || continue
     rm -rf "$work/project"
     cp -R "$project" "$work/project"
