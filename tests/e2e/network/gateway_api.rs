@@ -96,12 +96,11 @@ async fn a_teams_gateway_serves_and_its_status_follows_each_fault() {
         json!([public, route("env", "hello"), route("lost", "lost")]),
     );
     until("the route serves", || get(http, SHOP, "/env")).await;
-    assert!(
-        get(http, SHOP, "/lost")
-            .await
-            .unwrap_err()
-            .contains(" 500 ")
-    );
+    until("the route without a Service responds with 500", || async {
+        let error = get(http, SHOP, "/lost").await.unwrap_err();
+        error.contains(" 500 ").then_some(()).ok_or(error)
+    })
+    .await;
     shows(session, "get httproute lost -o yaml", "BackendNotFound").await;
     let listener = |index, field| {
         format!("get gateway public -o jsonpath={{.status.listeners[{index}].{field}}}")
