@@ -165,6 +165,11 @@ fn a_url_never_leads_to_another_cluster_or_program() {
 
 #[test]
 fn a_release_that_is_rolled_back_fails_the_command() {
+    async fn request(url: &str) {
+        let _ = web::get_once(url).await;
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+
     let cluster = Cluster::start(&[]);
     let temp = tempfile::tempdir().unwrap();
     let release = |name: &str| {
@@ -177,10 +182,13 @@ fn a_release_that_is_rolled_back_fails_the_command() {
     let url = format!("{}/panic", url(&release("tally.wasm").unwrap()));
     serves(&url, "not known");
     let runtime = tokio::runtime::Runtime::new().unwrap();
+    // A check passes at once without known traffic. The node needs two samples, a second apart, to report it.
+    for _ in 0..200 {
+        runtime.block_on(request(&url));
+    }
     let load = runtime.spawn(async move {
         loop {
-            let _ = web::get_once(&url).await;
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            request(&url).await;
         }
     });
     let error = release("hello.wasm").unwrap_err();

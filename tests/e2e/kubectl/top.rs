@@ -70,12 +70,17 @@ async fn kubectl_top_shows_what_pods_and_nodes_use() {
         let shown = until(&format!("{version}: true figures"), || async {
             let shown = top(kubectl, &cluster, "")?;
             // A busy machine may give the spinner less than its limit, and never much more.
+            // Just after its start, `large` has a high average from filling its memory.
             match shown.as_slice() {
-                [(busy, cpu, _), (idle, 0..=5, 0), (large, _, 64..=72)]
-                    if busy == "busy"
-                        && idle == "idle"
-                        && large == "large"
-                        && (50..=230).contains(cpu) =>
+                [
+                    (busy, cpu, _),
+                    (idle, 0..=5, 0),
+                    (large, large_cpu, 64..=72),
+                ] if busy == "busy"
+                    && idle == "idle"
+                    && large == "large"
+                    && large_cpu < cpu
+                    && (50..=230).contains(cpu) =>
                 {
                     Ok(shown)
                 }
