@@ -51,6 +51,7 @@ async fn the_python_template_runs_and_its_top_level_gets_variables() {
     let upload = [CHUNKED, "--data-binary", &million];
     app.check(&[
         ("/secret", &[], 200, "hidden"),
+        ("/summer", &[], 200, "2024-07-01T00:00:00+02:00"),
         ("/digest", &upload, 200, DIGEST),
         ("/call", &["-Gd", &trusted], 200, "over TLS"),
         ("/call", &["-Gd", &untrusted], 200, "tls certificate error"),

@@ -5,6 +5,8 @@ import os
 import random
 import time
 import urllib.request
+from datetime import datetime
+from zoneinfo import ZoneInfo
 
 import flask
 from app import app
@@ -24,6 +26,11 @@ def secret():
 @app.get("/random")
 def number():
     return str(FIRST_NUMBER)
+
+
+@app.get("/summer")
+def summer():
+    return datetime(2024, 7, 1, tzinfo=ZoneInfo("Europe/Berlin")).isoformat()
 
 
 @app.post("/digest")

@@ -61,14 +61,18 @@ def build(toolchain: Toolchain, entry: Entry) -> None:
 
 
 def fetch(toolchain: Toolchain) -> tuple[Path, list[Path], bool]:
-    """Returns the results of `prepare`, and whether the project requires Spin's SDK."""
+    """Returns the directories of the standard library and the packages, and whether the project requires Spin's SDK."""
     STATE.mkdir(parents=True, exist_ok=True)
     resolved = resolve(toolchain, STATE)
     sdk = next((package for package in resolved if package.name == "spin-sdk"), None)
     if sdk and sdk.version != SPIN_SDK:
         warn(f"the image has spin-sdk {SPIN_SDK} instead of {sdk.version}, because the adapter is built on it")
     wanted = [one for one in resolved if one is not sdk and packages.local_directory(one, STATE) != Path.cwd()]
-    return (*prepare(toolchain, wanted), bool(sdk))
+    library, entries = prepare(toolchain, wanted)
+    # A sandbox has no time zone database of the system.
+    if not any(package.name == "tzdata" for package in wanted):
+        entries.append(toolchain.zones)
+    return library, entries, bool(sdk)
 
 
 def fingerprint(inputs: object, files: list[Path]) -> str:

@@ -71,6 +71,10 @@ def combine(env: Mapping[str, str], pip_files: Settings, uv_files: Settings) -> 
     )
 
 
+def without_credentials(urls: str) -> str:
+    return re.sub(r"//\S*@", "//", urls)
+
+
 def pip_variable(key: str) -> str:
     return f"PIP_{key.upper().replace('-', '_')}"
 

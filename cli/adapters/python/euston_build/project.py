@@ -15,6 +15,9 @@ JUNK_MARKERS = {"pyvenv.cfg", "conda-meta", "CACHEDIR.TAG"}
 JUNK_SUFFIXES = (".pyc", ".env", "-journal", "-wal", "-shm")
 SQLITE_HEADER = b"SQLite format 3\0"
 PRIVATE_KEY = re.compile(rb"\s*-----BEGIN [A-Z ]*PRIVATE KEY-----")
+PACKAGING_FILE = re.compile(r"(.*/)?((requirements/|[^/]*(requirements|constraints))[^/]*\.(txt|in)|(pyproject|uv)\.toml|(uv|poetry|Pipfile)\.lock|Pipfile|pip\.conf)")
+# A password or a token, but no reference to a variable.
+URL_CREDENTIALS = re.compile(rb"https?://([^\s/@:]*:(?!\$\{)[^\s/@]*|(?!\$\{)[^\s/@:]+)@")
 
 
 @dataclass(frozen=True)
@@ -77,6 +80,7 @@ def list_files(project: Path, env_files: list[str]) -> Listing:
     listing = Listing()
     project = project.resolve()
     secret = {(project / name).resolve() for name in env_files}
+    requirements = {path.resolve() for path in with_included(project / "requirements.txt", set())}
 
     def visit(directory: Path, ancestors: set[Path]) -> None:
         for path in sorted(directory.iterdir()):
@@ -91,7 +95,10 @@ def list_files(project: Path, env_files: list[str]) -> Listing:
                 listing.directories.append(relative)
                 visit(path, {*ancestors, real})
             elif path.is_file() and not path.name.endswith(JUNK_SUFFIXES):
-                if reason := reason_to_withhold(path):
+                is_packaging = real in requirements or PACKAGING_FILE.fullmatch(relative.as_posix())
+                if is_packaging and URL_CREDENTIALS.search(path.read_bytes().replace(b"\0", b"")):
+                    listing.withheld.append((relative, "it has credentials in a URL"))
+                elif reason := reason_to_withhold(path):
                     listing.withheld.append((relative, reason))
                 else:
                     listing.files.append(relative)

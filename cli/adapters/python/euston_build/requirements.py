@@ -14,6 +14,7 @@ from packaging.markers import Marker
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
+from .mirror import without_credentials
 from .project import with_included
 from .system import BuildError, failure, say, warn
 from .toolchain import PYTHON, Toolchain
@@ -62,8 +63,7 @@ def read_toml(path: Path) -> dict[str, Any]:
 
 def resolve(toolchain: Toolchain, state: Path) -> list[Package]:
     """Keeps the versions of the previous build for as long as the requirements allow them."""
-    own, pins = ["tzdata"], []
-    files = []
+    own, pins, files = [], [], []
     pyproject = read_toml(Path("pyproject.toml"))
     if Path("requirements.txt").is_file():
         files = [Path("requirements.txt")]
@@ -72,7 +72,7 @@ def resolve(toolchain: Toolchain, state: Path) -> list[Package]:
         if "dependencies" in {*pyproject.get("project", ()), *pyproject.get("project", {}).get("dynamic", ())}:
             files = [Path("pyproject.toml")]
         else:
-            own += poetry_requirements(pyproject.get("tool", {}).get("poetry", {}).get("dependencies", {}))
+            own = poetry_requirements(pyproject.get("tool", {}).get("poetry", {}).get("dependencies", {}))
 
     packages = compile_lock(toolchain, state / "pylock.toml", files, own, pins)
     pydantic = packages.get("pydantic")
@@ -88,7 +88,7 @@ def resolve(toolchain: Toolchain, state: Path) -> list[Package]:
 def compile_lock(toolchain: Toolchain, lock: Path, files: list[Path], own: list[str], pins: list[str]) -> dict[str, Package]:
     texts = [path.read_bytes().hex() for file in files for path in with_included(file, set())]
     # The lock has the URLs of the index that resolved it. A password may change without them.
-    indexes = [re.sub(r"//[^/]*@", "//", toolchain.mirror.settings.get(key, "")) for key in ("index-url", "extra-index-url")]
+    indexes = [without_credentials(toolchain.mirror.settings.get(key, "")) for key in ("index-url", "extra-index-url")]
     digest = hashlib.sha256(json.dumps([toolchain.id, indexes, texts, own, pins, LEFT_OUT]).encode()).hexdigest()
     stamp = lock.with_suffix(".sha256")
     if not (lock.is_file() and stamp.is_file() and stamp.read_text() == digest):

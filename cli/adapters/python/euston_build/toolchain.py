@@ -15,7 +15,7 @@ from . import mirror
 from .system import ADAPTER, attempt, cache, cached, failure, run, say, temporary_directory, warn
 
 # Each directory of the toolchain, and its lock file.
-LOCKS = {name: ADAPTER / "locks" / f"{name}.txt" for name in ("tools", "sdk")}
+LOCKS = {name: ADAPTER / "locks" / f"{name}.txt" for name in ("tools", "sdk", "zones")}
 LOCKED = "".join(lock.read_text() for lock in LOCKS.values())
 VERSIONS: dict[str, str] = dict(re.findall(r"^(\S+)==(\S+)", LOCKED, re.MULTILINE))
 COMPONENTIZE_PY = VERSIONS["componentize-py"]
@@ -33,6 +33,7 @@ class Toolchain:
         root = cached(f"toolchain-{self.id}", install)
         self.tools = root / "tools"
         self.sdk = root / "sdk"
+        self.zones = root / "zones"
         sys.path.insert(1, str(self.tools))
         self.mirror = mirror.find()
 
@@ -54,9 +55,13 @@ def install(target: Path) -> None:
         if importlib.util.find_spec("pip") is None:
             run("the build needs Python's pip or venv; install one of them", [python, "-m", "venv", work])
             python = f"{work}/bin/python"
-        pip = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
+        pip = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--no-input"]
         # Building a source package would install tools that are not locked.
         pip += ["--require-hashes", "--only-binary", ":all:"]
+        # pip would keep a download with the wrong hash, and fail again after the mirror is repaired.
+        pip += ["--no-cache-dir"]
         env = {"PIP_REQUIRE_VIRTUALENV": "0", "PIP_USER": "0", **mirror.find().pip_env}
+        index = mirror.without_credentials(env.get("PIP_INDEX_URL", "PyPI"))
+        what = f"cannot install the Python toolchain from {index}; check the index's address, password and packages"
         for directory, lock in LOCKS.items():
-            run("cannot install the Python toolchain", [*pip, "--target", target / directory, "--requirement", lock], env)
+            run(what, [*pip, "--target", target / directory, "--requirement", lock], env)

@@ -48,6 +48,8 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response(200 if body else 404 if is_allowed else 401)
         self.send_header("Content-Type", "text/html")
         self.send_header("Content-Length", str(len(body)))
+        if body and self.path.endswith(".whl"):
+            self.send_header("Cache-Control", "max-age=3600")
         self.end_headers()
         self.wfile.write(body if self.command == "GET" else b"")
 

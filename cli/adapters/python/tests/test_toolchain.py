@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 from conftest import Index
-from euston_build import mirror, packages, requirements, toolchain
+from euston_build import image, mirror, packages, requirements, toolchain
 from euston_build.download import download
+from euston_build.project import list_files
 from euston_build.system import BuildError, cache
 from euston_build.toolchain import Toolchain
 
@@ -21,6 +22,12 @@ UV_TOML = '[[index]]\nurl = "{}"\ndefault = true\n'
 def write(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text)
+
+
+def require(index: Index, name: str, code: str = "") -> None:
+    index.add(name, code)
+    with open("requirements.txt", "a") as file:
+        print(name, file=file)
 
 
 @pytest.fixture(scope="module")
@@ -70,11 +77,11 @@ def test_one_setting_selects_the_mirror_for_tools_and_packages(installed: Toolch
     lock.write_text(index.add("tool", "mirrored"))
     assert (Toolchain().tools / "tool.py").read_text() == "mirrored"
 
-    index.add("tzdata", "mirrored")
+    require(index, "library", "mirrored")
     tools = configured(installed)
     (package,) = requirements.resolve(tools, home)
     packages.fetch(tools, package, home / "target", home)
-    assert (home / "target/tzdata.py").read_text() == "mirrored"
+    assert (home / "target/library.py").read_text() == "mirrored"
 
 
 def test_a_changed_tool_is_refused_and_leaves_nothing(lock: Path, index: Index, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -84,6 +91,51 @@ def test_a_changed_tool_is_refused_and_leaves_nothing(lock: Path, index: Index, 
     with pytest.raises(BuildError, match=r"(?s)cannot install the Python toolchain.*DO NOT MATCH THE HASHES.*tool==1"):
         Toolchain()
     assert list(cache().rglob("*")) == [cache() / "tmp"]
+
+
+def test_a_repaired_mirror_is_asked_again(lock: Path, index: Index, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PIP_INDEX_URL", index.url)
+    # pip caches only what comes over HTTPS or from a trusted host.
+    monkeypatch.setenv("PIP_TRUSTED_HOST", "127.0.0.1")
+    lock.write_text(index.add("tool", "original"))
+    original = dict(index.files)
+    index.add("tool", "changed")
+    with pytest.raises(BuildError, match="DO NOT MATCH THE HASHES"):
+        Toolchain()
+    index.files = original
+    assert (Toolchain().tools / "tool.py").read_text() == "original"
+
+
+@pytest.mark.parametrize("login", ["", "user:mistaken@"])
+def test_a_refusing_mirror_is_named_without_its_password(lock: Path, index: Index, monkeypatch: pytest.MonkeyPatch, login: str) -> None:
+    monkeypatch.setenv("PIP_INDEX_URL", index.url.replace("user:p%40ss@", login))
+    lock.write_text(index.add("tool"))
+    with pytest.raises(BuildError, match=f"from {index.origin}/simple; check") as error:
+        Toolchain()
+    assert not re.search("EOFError|mistaken", str(error.value))
+
+
+@pytest.mark.parametrize("name", ["uv.toml", "pyproject.toml", "dev-requirements.txt", "requirements/dev.txt", "included.list"])
+def test_a_file_with_a_mirrors_password_is_not_in_the_image(home: Path, name: str) -> None:
+    write(Path("requirements.txt"), "-r included.list")
+    write(Path("app.py"), "URL = 'https://user:secret@api.example'")
+    write(Path(name), "")
+    for login, is_secret in {"user:a:b@": True, "token@": True, "user:${PASSWORD}@": False, "${TOKEN}@": False, "": False}.items():
+        for encoding in ("utf-8", "utf-16"):
+            Path(name).write_text(f"-i https://{login}mirror.example:8443/a@b\n", encoding=encoding)
+            listing = list_files(Path(), [])
+            assert listing.withheld == [(Path(name), "it has credentials in a URL")] * is_secret, login
+            assert (Path(name) in listing.files) != is_secret
+
+
+def test_time_zones_are_the_locked_ones_unless_the_project_requires_its_own(installed: Toolchain, index: Index, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PIP_INDEX_URL", index.url)
+    monkeypatch.setattr(image, "prepare", lambda _, wanted: (Path(), [Path(one.name, one.version) for one in wanted]))
+    index.add("tzdata")
+    (zones,) = image.fetch(configured(installed))[1]
+    assert (zones / f"tzdata-{toolchain.VERSIONS['tzdata']}.dist-info").is_dir()
+    require(index, "tzdata")
+    assert image.fetch(configured(installed))[1] == [Path("tzdata/1")]
 
 
 def test_an_indirect_tool_must_be_locked(lock: Path, index: Index, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -96,7 +148,7 @@ def test_an_indirect_tool_must_be_locked(lock: Path, index: Index, monkeypatch: 
 
 def test_a_second_project_resolves_without_the_index(installed: Toolchain, home: Path, index: Index, capsys: pytest.CaptureFixture[str]) -> None:
     write(home / ".pip/pip.conf", PIP_CONF.format(index.url))
-    index.add("tzdata")
+    require(index, "library")
     tools = configured(installed)
     first = requirements.resolve(tools, home)
     index.stop()
@@ -111,7 +163,7 @@ def test_a_second_project_resolves_without_the_index(installed: Toolchain, home:
 
 
 def test_a_new_mirror_replaces_the_urls_of_the_old_one(installed: Toolchain, home: Path, index: Index, monkeypatch: pytest.MonkeyPatch) -> None:
-    index.add("tzdata")
+    require(index, "library")
     for host in ("127.0.0.1", "localhost"):
         monkeypatch.setenv("PIP_INDEX_URL", index.url.replace("127.0.0.1", host))
         (package,) = requirements.resolve(configured(installed), home)

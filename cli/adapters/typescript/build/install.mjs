@@ -52,7 +52,7 @@ export function installToolchain() {
     writeFileSync(join(partial, "import.mjs"), "export default (name) => import(name);\n");
     // The project's settings may name a mirror.
     symlinkSync(resolve(".npmrc"), join(partial, ".npmrc"));
-    run([...NPM_CI, "--prefix", realpathSync(partial)], "the TypeScript toolchain, once for all projects,");
+    run([...NPM_CI, ...networkOptions(), "--prefix", realpathSync(partial)], "the shared TypeScript toolchain");
     unlinkSync(join(partial, ".npmrc"));
     // Native programs are optional dependencies, which npm leaves out without an error if it cannot download or verify them.
     const missing = packagesFor(JSON.parse(lock), currentPlatform()).filter((path) => !existsSync(join(partial, path, "package.json")));
@@ -86,6 +86,13 @@ function registryAnswers() {
   return status === 0 || /\bE4\d\d\b/.test(stderr);
 }
 
+/** By itself, npm uses its cache or fails only after up to 16 minutes of retries for each package. */
+function networkOptions() {
+  if (registryAnswers()) return [];
+  say("npm's registry is unreachable, so cached packages are used");
+  return ["--prefer-offline", "--fetch-retries=0", `--fetch-timeout=${process.env.npm_config_fetch_timeout || 20_000}`];
+}
+
 /** Installs if package.json or the lock file has changed, or a package is missing. Changes neither file. */
 export function installPackages() {
   const { dependencies, devDependencies } = readManifest();
@@ -101,10 +108,7 @@ export function installPackages() {
     run([other[1], "install", "--frozen-lockfile"], "the project's packages");
   } else if (!other || !isComplete || existsSync(stamp)) {
     if (other) say(`warning: ${other[1]} is not installed, so the packages may have other versions than ${other[0]} lists`);
-    // npm falls back to its cache by itself, but only after 70 seconds of retries for each package.
-    const isReachable = registryAnswers();
-    if (!isReachable) say("npm's registry is unreachable, so cached packages are used");
-    run(isReachable ? NPM_INSTALL : [...NPM_INSTALL, "--prefer-offline"], "the project's packages");
+    run([...NPM_INSTALL, ...networkOptions()], "the project's packages");
   }
   mkdirSync(".euston", { recursive: true });
   writeFileSync(stamp, inputs);

@@ -127,3 +127,11 @@ test("a new clone asks the registry for its packages only if it answers", async 
   assert.match(await installClone(), /newer/);
   assert.deepEqual(paths, ["/-/ping"]);
 });
+
+test("a mirror that never answers fails the first build", async (context) => {
+  const { home, server, registry, install } = await setUp(context);
+  server.removeAllListeners("request");
+  context.after(() => server.closeAllConnections());
+  await assert.rejects(install({ npm_config_registry: registry }), /is unreachable.*could not install the shared TypeScript toolchain/s);
+  assert.deepEqual(readdirSync(join(home, "cache")), []);
+});
