@@ -59,8 +59,8 @@ for language in "${languages[@]}"; do
 done
 
 prepare tests/frameworks/rust/fetch.sh
-expire frameworks/python tests/frameworks/python/fetch.sh cli/adapters/python/{build.py,euston_build}
+expire frameworks/python tests/frameworks/python/fetch.sh cli/builder/src/python/adapter/{build.py,euston_build}
 prepare tests/frameworks/python/fetch.sh "$tools/frameworks/python" "${python_flags[@]}"
-expire frameworks/typescript tests/frameworks/typescript/fetch.sh cli/adapters/typescript/{build.mjs,build}
+expire frameworks/typescript tests/frameworks/typescript/fetch.sh cli/builder/src/typescript/adapter/{build.mjs,build}
 prepare tests/frameworks/typescript/fetch.sh "$tools/frameworks/typescript" "${typescript_flags[@]}"
 exit "$status"

@@ -5,13 +5,11 @@
 mod terminal;
 
 mod acme;
-mod adapter;
 mod agent;
 mod api_options;
 mod app;
 mod args;
 mod backup;
-mod cache;
 mod certificate;
 mod cloud;
 mod cluster;
@@ -45,7 +43,6 @@ mod output;
 mod parse;
 mod partial_file;
 mod preflight;
-mod project;
 mod proxy;
 mod registration;
 mod reload;

@@ -39,7 +39,7 @@ pub(crate) async fn load(path: &Path) -> anyhow::Result<Project> {
 }
 
 fn cache_file(download: &Download) -> Option<PathBuf> {
-    let downloads = crate::cache::directory()?.join("downloads");
+    let downloads = euston_builder::cache::directory()?.join("downloads");
     Some(downloads.join(download.digest.replace(':', "-")))
 }
 

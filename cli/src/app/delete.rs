@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, ensure};
 use euston_api::keyvalue;
+use euston_builder::project::NAME_LABEL;
 use euston_data::names::Bindings;
 use euston_images::{ImageClient, Reference};
 use serde::Serialize;
@@ -19,7 +20,6 @@ use crate::deploy::Target;
 use crate::deploy::event_warnings::contents;
 use crate::deploy::json::{items, text};
 use crate::output::{self, Format};
-use crate::project::NAME_LABEL;
 
 /// The kinds that are deleted or reported with an application, in the order of deletion.
 const RELATED: [&str; 8] = [

@@ -3,11 +3,11 @@
 use anyhow::bail;
 use euston_api::scaling::SCALE_TO_ZERO;
 use euston_api::time::human_duration;
+use euston_builder::project::NAME_LABEL;
 use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::deploy::json::{items, number, text};
-use crate::project::NAME_LABEL;
 
 pub(super) const SPIN_APP: &str = "SpinApp";
 pub(super) const KINDS: [&str; 5] = [SPIN_APP, "Deployment", "Job", "StatefulSet", "DaemonSet"];

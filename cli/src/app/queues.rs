@@ -1,6 +1,7 @@
 //! The backlogs of the Triggers and PingSources that deliver to an application.
 
 use euston_api::release::Kind;
+use euston_builder::project::NAME_LABEL;
 use euston_knative::eventing::{DRAINING, HELD, PAUSED};
 use serde::Serialize;
 use serde_json::Value;
@@ -9,7 +10,6 @@ use super::model::{App, annotation, id, name};
 use crate::deploy::Target;
 use crate::deploy::json::{number, text};
 use crate::output;
-use crate::project::NAME_LABEL;
 
 const ERROR_CHARS_MAX: usize = 80;
 /// The controller sets it while another object of the same subscription goes first.

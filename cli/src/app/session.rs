@@ -6,11 +6,12 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use clap::Args;
 use euston_api::names;
+use euston_builder::project;
 
+use crate::cluster;
 use crate::deploy::Target;
 use crate::global::Global;
 use crate::output::Format;
-use crate::{cluster, project};
 
 /// The limit for a step that only sends a few requests.
 const TIMEOUT: Duration = Duration::from_secs(60);

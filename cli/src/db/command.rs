@@ -4,6 +4,7 @@ use std::fs::File;
 
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
+use euston_builder::project;
 use euston_data::execute::{Response, Value};
 
 use super::client;
@@ -14,7 +15,7 @@ use super::session::Session;
 use super::transfer::{ExportArgs, ImportArgs};
 use crate::global::Global;
 use crate::output::{Format, printable};
-use crate::{cluster, output, project};
+use crate::{cluster, output};
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct DbArgs {

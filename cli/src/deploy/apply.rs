@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
 use euston_api::scaling::REPLICAS_AWAKE;
+use euston_builder::project::NAME_LABEL;
 use euston_data::names::APPLICATION_ANNOTATION;
 use euston_images::ImageClient;
 use euston_spin::BucketScope;
@@ -19,7 +20,6 @@ use super::variables::Setting;
 use super::{buckets, domains, events, gateway, migrate, removals, reset, url};
 use crate::db::client::why_disabled;
 use crate::image::Source;
-use crate::project::NAME_LABEL;
 
 pub(super) struct Applied {
     pub(super) replicas: i32,

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use clap::{Args, Parser, value_parser};
 use euston_api::scaling::SANDBOX_REQUESTS_MAX;
+use euston_builder::project::Project;
 use euston_project::values::{self, SecretReference, Sql, Variable};
-
-use crate::project::Project;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct DeployArgs {

@@ -99,6 +99,14 @@ pub(super) struct Watched {
 }
 
 impl Watched {
+    pub(super) fn sources_of(build: &euston_builder::run::Build) -> Self {
+        let mut watched = Self::default();
+        for (directory, patterns) in &build.sources {
+            watched.add_sources(directory, patterns);
+        }
+        watched
+    }
+
     pub(super) fn paths(paths: impl IntoIterator<Item = PathBuf>) -> Self {
         Self {
             paths: paths.into_iter().collect(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
+use euston_builder::project::FILE;
 use euston_data::names::{
     APPLICATION_ANNOTATION, BLOBSTORE_LABEL, Bindings, LOCAL_ANNOTATION, SHARED_ANNOTATION,
 };
@@ -12,7 +13,6 @@ use euston_project::values::DEFAULT_LABEL;
 
 use super::args::DeployArgs;
 use crate::db::migrations::Folder;
-use crate::project::FILE;
 
 /// A SQLite database or the blob store of a guest.
 pub(super) struct Store {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use euston_api::release::{DECLARED, Declaration, EVENTS, Kind, annotate};
+use euston_builder::project::{NAME_LABEL, selector};
 use euston_knative::eventing::{self, DRAINING, HELD, Spec};
 use serde_json::{Value, json};
 
@@ -14,7 +15,6 @@ use super::event_warnings::{self, has};
 use super::json::{items, text};
 use super::plan::{Plan, Workload};
 use super::target::Target;
-use crate::project::{NAME_LABEL, selector};
 
 const READY_WAIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);

@@ -12,6 +12,7 @@ use euston_api::scaling::{
     REPLICAS_MAX, REPLICAS_MIN, REQUESTS_AT_ONCE, REQUESTS_PER_POD, SANDBOX_REQUESTS,
     SCALE_TO_ZERO, SUBSCRIPTIONS,
 };
+use euston_builder::project::{File, NAME_LABEL};
 use euston_images::Digest;
 use euston_spin::{BucketScope, RUNTIME_CONFIG_PATH};
 use serde_json::{Value, json};
@@ -20,7 +21,6 @@ use super::args::DeployArgs;
 use super::plan::{CONFIG_KEY, Plan, Workload};
 use super::variables::Setting;
 use super::{buckets, events, gateway};
-use crate::project::{File, NAME_LABEL};
 
 const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
 const CONSUMER_GROUP: &str = "euston.dev/consumer-group";

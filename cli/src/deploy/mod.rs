@@ -40,7 +40,6 @@ use serde_json::{Value, json};
 
 pub(crate) use self::args::DeployArgs;
 use self::artifact::Artifact;
-use self::build::Build;
 use self::data::Migrations;
 pub(crate) use self::reset::RESTARTS;
 pub(crate) use self::target::Target;
@@ -63,7 +62,7 @@ pub(crate) async fn run(flags: &DeployArgs, global: &Global) -> anyhow::Result<(
             () = signals.next() => Ok(()),
         };
     }
-    let Some(build) = Build::of(&args)? else {
+    let Some(build) = build::of(&args)? else {
         return Box::pin(once(&args, global)).await;
     };
     if !args.dry_run {

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use anyhow::{anyhow, bail, ensure};
 use euston_api::keyvalue::DEFAULT_BUCKET;
+use euston_builder::project::{File, workload_name};
 use euston_events::BROKER_HOST;
 use euston_interfaces::{Provider, uses};
 use euston_project::Events;
@@ -18,7 +19,6 @@ use super::args::DeployArgs;
 use super::data::{Data, Script, Store};
 use super::event_warnings;
 use super::variables::{Environment, Setting};
-use crate::project::{File, workload_name};
 
 /// The key of the runtime configuration in the Secret.
 pub(super) const CONFIG_KEY: &str = "runtime-config.toml";

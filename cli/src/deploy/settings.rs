@@ -1,10 +1,10 @@
 //! Combines the flags with the project's `euston.toml`.
 
 use anyhow::{anyhow, ensure};
+use euston_builder::project::{self, FILE, Project};
 use euston_project::values::Sql;
 
 use super::args::{self, DeployArgs};
-use crate::project::{self, FILE, Project};
 
 impl DeployArgs {
     /// The flags, completed by the `euston.toml` of their path if there is one.

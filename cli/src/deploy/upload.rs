@@ -1,6 +1,7 @@
 //! Deploys a file that the dashboard received.
 
 use anyhow::{Context, anyhow};
+use euston_builder::project::NAME_LABEL;
 use euston_dashboard::Upload;
 use serde_json::{Value, json};
 
@@ -11,7 +12,6 @@ use super::target::Target;
 use super::{replace, rollout};
 use crate::cluster::Connection;
 use crate::output;
-use crate::project::NAME_LABEL;
 
 /// Returns at least `kind`, `namespace`, `name` and `warnings`. An existing Deployment keeps its settings.
 ///

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::ops::Range;
 
 use anyhow::{bail, ensure};
+use euston_builder::project;
 use serde_json::{Value, json};
 
 use super::json::{condition, items, number, text};
@@ -12,7 +13,6 @@ use super::plan::{Plan, Workload};
 use super::probe::{self, Peer};
 use super::target::Target;
 use crate::db::client::why_disabled;
-use crate::project;
 
 /// The node ports that are tried when the allocated one is in use, and how many.
 const SPARE_PORTS: Range<u16> = 31_000..32_768;

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use euston_builder::project::{self, FILE};
+use euston_builder::run::Build;
 use kube::Api;
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -11,7 +13,6 @@ use tokio::time::{sleep, timeout};
 
 use super::args::DeployArgs;
 use super::artifact::Artifact;
-use super::build::Build;
 use super::changes::{Snapshot, Watched};
 use super::data::Migrations;
 use super::target::Target;
@@ -19,7 +20,6 @@ use super::{logs, manifests, rollout};
 use crate::cluster::{self, Connection};
 use crate::global::Global;
 use crate::output;
-use crate::project::{self, FILE};
 
 /// A project that does not load may be missing a file that is not watched yet.
 const RELOAD: Duration = Duration::from_secs(2);
@@ -111,9 +111,10 @@ impl Watcher<'_> {
         let Some(Built { build, sources, .. }) = &self.built else {
             return inputs.changed(since).await;
         };
+        let watched = Watched::sources_of(build);
         tokio::select! {
             () = inputs.changed(since) => {}
-            () = build.sources.changed(sources) => {}
+            () = watched.changed(sources) => {}
         }
     }
 
@@ -159,7 +160,7 @@ impl Watcher<'_> {
             (args.context(), &args.namespace) == (self.first.context(), &self.first.namespace),
             "{FILE} now names another context or namespace; start the command again to deploy there"
         );
-        let build = Build::of(&args)?;
+        let build = super::build::of(&args)?;
         Ok((args, build))
     }
 
@@ -169,17 +170,18 @@ impl Watcher<'_> {
             self.built = None;
             return false;
         };
-        let mut sources = build.sources.snapshot();
+        let watched = Watched::sources_of(&build);
+        let mut sources = watched.snapshot();
         match &self.built {
             Some(last) if last.build == build && last.sources == sources => return false,
             Some(last) if last.build == build => {}
-            _ => output::warnings(&Vec::from_iter(build.sources.warnings())),
+            _ => output::warnings(&Vec::from_iter(watched.warnings())),
         }
         let mut rebuilds = 0;
         let result = loop {
             let before = sources.fingerprint();
             let result = build.run().await;
-            sources = build.sources.snapshot();
+            sources = watched.snapshot();
             if sources.fingerprint() == before {
                 break result;
             }

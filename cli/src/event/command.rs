@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand, value_parser};
 use euston_api::names::{dns1123_label, dns1123_subdomain};
+use euston_builder::project;
 use euston_event_service::protocol::{LIST_MAX, TailLine};
 use euston_events::config::{Kind, Name, SubscriptionKey};
 use euston_events::{DELAY_ATTRIBUTE, EVENT_BYTES_MAX, Event};
@@ -20,7 +21,7 @@ use super::backlog;
 use super::client::{self, Refused, Tail};
 use crate::global::Global;
 use crate::output::{Format, printable};
-use crate::{cluster, output, parse, project};
+use crate::{cluster, output, parse};
 
 /// How long `tail` tries to continue after its stream has ended.
 const RECONNECT_MAX: Duration = Duration::from_secs(60);

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use euston_builder::adapter;
+use euston_builder::project::{FILE, INDEX_PAGE, Project};
 use euston_images::internal::{FileLayer, FileRoles, READ_ONLY_MAX, SITE_DIRECTORY, SiteSettings};
 
 use super::tree::{COMPRESSED, Entry, Lister, is_hidden};
-use crate::adapter;
-use crate::project::{FILE, INDEX_PAGE, Project};
 
 /// Of files that are rarely meant for the public.
 const PRIVATE_ENDINGS: [&str; 5] = [".key", ".pem", ".db", ".sqlite", ".sqlite3"];

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{bail, ensure};
 use bytes::Bytes;
+use euston_builder::project::{self, FILE, INDEX_PAGE};
 use euston_images::Package;
 use euston_interfaces::Export;
 use euston_sandbox::ImageInfo;
@@ -11,7 +12,6 @@ use euston_spin::{MANIFEST_FILE, Project};
 
 use super::check::{SpinReport, Verdict};
 use super::files::Files;
-use crate::project::{self, FILE, INDEX_PAGE};
 use crate::{output, spin_project};
 
 /// The registry's limit for a blob. A larger file is rejected before it is read.

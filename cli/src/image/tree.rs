@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use euston_builder::project::FILE;
 
 use crate::output;
-use crate::project::FILE;
 
 /// For all directories of one image. Its layers are held in memory, and each must fit into the registry.
 const BYTES_MAX: u64 = 500 << 20;

@@ -9,6 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::{Args, Subcommand};
 use euston_api::labels::RESTART_ON_CONFIG_CHANGE;
 use euston_api::names;
+use euston_builder::project::NAME_LABEL;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -16,7 +17,6 @@ use crate::app::{self, App, Scope, Session, age, bounded, references};
 use crate::deploy::json::text;
 use crate::global::Global;
 use crate::output::{self, Format};
-use crate::project::NAME_LABEL;
 
 #[derive(Args, Debug)]
 pub(crate) struct SecretArgs {

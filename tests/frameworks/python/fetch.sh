@@ -10,8 +10,8 @@ set -eu
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 root=$here/../../..
 case $#:${2-} in
-1:) projects="tests/frameworks cli/templates" ;;
-2:--template) projects=cli/templates ;;
+1:) projects="frameworks templates" ;;
+2:--template) projects=templates ;;
 *)
     echo "usage: $0 DIR [--template]" >&2
     exit 2
@@ -23,10 +23,11 @@ rm -f "$dir/env"
 export PIP_NO_CACHE_DIR=1
 
 for project in $projects; do
-    work=$dir/${project#*/}
+    work=$dir/$project source=$here
+    [ "$project" = frameworks ] || source=$root/cli/builder/src/python/template
     mkdir -p "$work"
-    cp "$root/$project/python/requirements.txt" "$work/"
-    (cd "$work" && EUSTON_CACHE=$dir/cache python3 "$root/cli/adapters/python/build.py" --fetch)
+    cp "$source/requirements.txt" "$work/"
+    (cd "$work" && EUSTON_CACHE=$dir/cache python3 "$root/cli/builder/src/python/adapter/build.py" --fetch)
 done
 
 # For the template's unit test.

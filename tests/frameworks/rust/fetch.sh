@@ -6,5 +6,5 @@ root=$(CDPATH='' cd -- "$(dirname -- "$0")/../../.." && pwd)
 mkdir -p "$root/target/tools"
 project=$(mktemp -d "$root/target/tools/rust-template.XXXXXX")
 trap 'rm -rf "$project"' EXIT
-cp -R "$root/cli/templates/rust/Cargo.toml" "$root/cli/templates/rust/src" "$root/wasm-examples/Cargo.lock" "$project"
+cp -R "$root/cli/builder/src/rust/template/Cargo.toml" "$root/cli/builder/src/rust/template/src" "$root/wasm-examples/Cargo.lock" "$project"
 cargo fetch --quiet --manifest-path "$project/Cargo.toml"

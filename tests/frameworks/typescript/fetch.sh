@@ -10,8 +10,8 @@ here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 root=$here/../../..
 cli=$root/cli
 case $#:${2-} in
-1:) parents="tests/frameworks cli/templates" ;;
-2:--application) parents=tests/frameworks ;;
+1:) names="frameworks templates" ;;
+2:--application) names=frameworks ;;
 *)
     echo "usage: $0 DIR [--application]" >&2
     exit 2
@@ -25,9 +25,10 @@ export EUSTON_CACHE="$dir/cache" npm_config_cache="$dir/npm"
 work=$(mktemp -d "$dir/work.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 # A build installs the toolchain, fills npm's cache, and compiles the engine for the project's interfaces.
-for parent in $parents; do
-    project=$root/$parent/typescript stamp=$dir/inputs-${parent#*/}
-    inputs=$(cat "$0" "$project/package.json" "$cli/adapters/typescript"/package*.json | cksum)
+for name in $names; do
+    project=$here stamp=$dir/inputs-$name
+    [ "$name" = frameworks ] || project=$cli/builder/src/typescript/template
+    inputs=$(cat "$0" "$project/package.json" "$cli/builder/src/typescript/adapter"/package*.json | cksum)
     if [ ! -d "$dir/cache" ] || [ ! -d "$dir/npm" ]; then rm -f "$dir"/inputs-*; fi
     [ "$(cat "$stamp" 2>/dev/null)" != "$inputs" ] || continue
     rm -rf "$work/project"
@@ -36,7 +37,7 @@ for parent in $parents; do
         grep -rh '^import .* from "wasi:' "$project/src" || true
         echo 'export default { fetch() {} };'
     } | sed 's/^import .* from/import/' >"$work/project/empty.js"
-    (cd "$work/project" && node "$cli/adapters/typescript/build.mjs" empty.js)
+    (cd "$work/project" && node "$cli/builder/src/typescript/adapter/build.mjs" empty.js)
     echo "$inputs" >"$stamp"
 done
 printf 'EUSTON_CACHE=%s\nnpm_config_cache=%s\n' "$EUSTON_CACHE" "$npm_config_cache" >"$dir/env"

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
+use euston_builder::project::{self, Project};
 use euston_data::Name;
 use euston_data::names::{APPLICATION_ANNOTATION, Bindings};
 use serde_json::json;
@@ -14,7 +15,6 @@ use super::ledger::Ledger;
 use super::plan::{Plan, State};
 use crate::db::session::Session;
 use crate::output::{self, Format, printable};
-use crate::project::{self, Project};
 
 #[derive(Subcommand, Debug, Clone)]
 pub(crate) enum MigrationsCommand {

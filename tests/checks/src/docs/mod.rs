@@ -12,7 +12,7 @@ fn the_build_of_each_guide_is_that_of_its_template() {
         let build = blocks.iter().find(|one| one.text.starts_with("[build]"));
         let (build, file) = (
             build.unwrap(),
-            format!("cli/templates/{language}/euston.toml"),
+            format!("cli/builder/src/{language}/template/euston.toml"),
         );
         assert!(read(&file).contains(&build.text), "{file}: {}", build.text);
     }

@@ -58,8 +58,8 @@ fn the_command_line_imports_only_lower_layers() {
             &["backup"],
             &["kubeconfig", "status", "streaming"],
             // Flags and helpers that commands share.
-            &["acme", "cluster", "project"],
-            &["adapter", "global"],
+            &["acme", "cluster"],
+            &["global"],
             &["logging", "node_options", "signals", "spin_project"],
             &[
                 "api_options",
@@ -72,7 +72,6 @@ fn the_command_line_imports_only_lower_layers() {
                 "scheduling",
             ],
             &[
-                "cache",
                 "download",
                 "output",
                 "parse",
@@ -82,6 +81,23 @@ fn the_command_line_imports_only_lower_layers() {
                 "sessions",
             ],
             &["terminal"],
+        ],
+    );
+}
+
+#[test]
+fn the_builder_imports_only_lower_layers() {
+    check(
+        "cli/builder/src",
+        &[
+            &["init", "run", "template"],
+            &["project", "site"],
+            &["adapter"],
+            &["languages"],
+            &["python", "rust", "typescript"],
+            &["language"],
+            &["handler"],
+            &["cache", "toolchain", "tree"],
         ],
     );
 }

@@ -508,6 +508,16 @@ pub const ALLOWED: &[Rule] = &[
         "it assembles the parts of a server",
     ),
     (
+        "euston-builder",
+        &[
+            "euston-api",
+            "euston-machine",
+            "euston-project",
+            "euston-spin",
+        ],
+        "a build needs neither a sandbox nor the control plane",
+    ),
+    (
         "euston",
         &["euston-*", "raft-store*", "fuzz-support"],
         "the binary configures all parts; no crate depends on the tests",

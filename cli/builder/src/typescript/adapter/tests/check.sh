@@ -2,9 +2,9 @@
 # Checks the types of the adapter and of the template, and runs their unit tests. Installs its packages into target/tools.
 set -eu
 
-root=$(CDPATH='' cd -- "$(dirname -- "$0")/../../../.." && pwd)
-adapter=$root/cli/adapters/typescript
-template=$root/cli/templates/typescript
+root=$(CDPATH='' cd -- "$(dirname -- "$0")/../../../../../.." && pwd)
+adapter=$root/cli/builder/src/typescript/adapter
+template=$root/cli/builder/src/typescript/template
 export EUSTON_CACHE="${EUSTON_CACHE:-$root/target/tools/frameworks/typescript/cache}"
 export npm_config_cache="$root/target/tools/frameworks/typescript/npm" npm_config_update_notifier=false
 # The checks run in a project from the template, so that imports find its packages and the toolchain's.
@@ -12,7 +12,7 @@ project=$root/target/tools/typescript-check
 mkdir -p "$project/.euston"
 cd "$project"
 rm -rf src migrations .euston/typescript
-cp -R "$template/." "$root/cli/templates/migrations" .
+cp -R "$template/." "$root/cli/builder/src/migrations" .
 cp -R "$adapter" .euston/typescript
 
 toolchain=$(node --input-type=module -e '

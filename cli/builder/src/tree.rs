@@ -51,11 +51,11 @@ const READ: &[&str] = &[
 
 /// Text by relative path, with `/` as the separator. The text is empty if it was not read.
 #[derive(Debug, Default)]
-pub(super) struct Tree(pub(super) BTreeMap<String, String>);
+pub(crate) struct Tree(pub(crate) BTreeMap<String, String>);
 
 impl Tree {
     /// Follows no links to directories.
-    pub(super) fn read(root: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn read(root: &Path) -> anyhow::Result<Self> {
         let (mut tree, mut queue) = (Self::default(), VecDeque::from([String::new()]));
         let (mut entries_left, mut bytes) = (ENTRIES_MAX, 0);
         while let Some(directory) = queue.pop_front() {
@@ -89,16 +89,16 @@ impl Tree {
         Ok(tree)
     }
 
-    pub(super) fn has(&self, path: &str) -> bool {
+    pub(crate) fn has(&self, path: &str) -> bool {
         self.0.contains_key(path)
     }
 
-    pub(super) fn text(&self, path: &str) -> &str {
+    pub(crate) fn text(&self, path: &str) -> &str {
         self.0.get(path).map_or("", String::as_str)
     }
 
     /// The paths and texts of the files whose name matches, those nearest to the top first.
-    pub(super) fn named(&self, matches: impl Fn(&str) -> bool) -> Vec<(&str, &str)> {
+    pub(crate) fn named(&self, matches: impl Fn(&str) -> bool) -> Vec<(&str, &str)> {
         let files = self.0.iter().filter(|(path, _)| matches(file_name(path)));
         let mut files = Vec::from_iter(files.map(|(path, text)| (path.as_str(), text.as_str())));
         files.sort_by_key(|(path, _)| depth(path));
@@ -106,7 +106,7 @@ impl Tree {
     }
 
     /// As [`Self::named`], for the code that a server runs.
-    pub(super) fn sources(&self, extensions: &[&str]) -> Vec<(&str, &str)> {
+    pub(crate) fn sources(&self, extensions: &[&str]) -> Vec<(&str, &str)> {
         let mut files = self.named(|name| {
             let is_test = name.starts_with("test_") || matches!(name, "tests.py" | "conftest.py");
             let is_other = [".test.", ".spec.", ".config.", ".min.", ".d."]
@@ -120,7 +120,7 @@ impl Tree {
 }
 
 /// `FILE:LINE` of the first line that contains one of `parts`, and is not a comment.
-pub(super) fn find(files: &[(&str, &str)], parts: &[&str]) -> Option<String> {
+pub(crate) fn find(files: &[(&str, &str)], parts: &[&str]) -> Option<String> {
     files.iter().find_map(|(path, text)| {
         let index = text
             .lines()
@@ -129,14 +129,14 @@ pub(super) fn find(files: &[(&str, &str)], parts: &[&str]) -> Option<String> {
     })
 }
 
-pub(super) fn is_comment(line: &str) -> bool {
+pub(crate) fn is_comment(line: &str) -> bool {
     ["# ", "//", "/*", "* "]
         .iter()
         .any(|start| line.trim_start().starts_with(start))
 }
 
 /// The quoted text after `key` and a `:` or `=`, in JavaScript, JSON or TOML.
-pub(super) fn setting<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+pub(crate) fn setting<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     let mut lines = text.lines().filter(|line| !is_comment(line));
     lines.find_map(|line| {
         let rest = line.split_once(key)?.1.trim_start_matches(['"', ' ']);
@@ -145,7 +145,7 @@ pub(super) fn setting<'a>(text: &'a str, key: &str) -> Option<&'a str> {
 }
 
 /// Resolves `.` and `..` as far as the root.
-pub(super) fn join(directory: &str, path: &str) -> String {
+pub(crate) fn join(directory: &str, path: &str) -> String {
     let mut parts = Vec::new();
     for part in directory.split('/').chain(path.split('/')) {
         match part {
@@ -158,22 +158,22 @@ pub(super) fn join(directory: &str, path: &str) -> String {
 }
 
 /// Empty for the root.
-pub(super) fn parent(path: &str) -> &str {
+pub(crate) fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
-pub(super) fn file_name(path: &str) -> &str {
+pub(crate) fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-pub(super) fn extension(path: &str) -> &str {
+pub(crate) fn extension(path: &str) -> &str {
     path.rsplit_once('.').map_or("", |(_, end)| end)
 }
 
-pub(super) fn depth(path: &str) -> usize {
+pub(crate) fn depth(path: &str) -> usize {
     path.matches('/').count()
 }
 
-pub(super) fn is_within(path: &str, directory: &str) -> bool {
+pub(crate) fn is_within(path: &str, directory: &str) -> bool {
     Path::new(path).starts_with(directory)
 }

@@ -1,29 +1,30 @@
-//! The language adapters, embedded from cli/adapters. See cli/adapters/README.md.
+//! The language adapters, as a project gets and runs them. See README.md.
 
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail, ensure};
-pub(crate) use euston_project::Adapter;
+use anyhow::{Context, ensure};
+use euston_project::Adapter;
 use tokio::process::Command;
+
+use crate::language::EmbeddedAdapter;
+use crate::languages;
 
 /// In a project: its adapter, and what that builds.
 const DIRECTORY: &str = ".euston";
-/// Paths below cli/adapters, and their contents. build.rs lists them.
-const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/adapters.rs"));
 
 /// What an adapter's build writes.
-pub(crate) struct Output {
-    pub(crate) wasm: PathBuf,
+pub struct Output {
+    pub wasm: PathBuf,
     /// The guest's `/`.
-    pub(crate) files: PathBuf,
+    pub files: PathBuf,
     /// Each directory in it is mounted read-only below `/`.
-    pub(crate) shared: PathBuf,
+    pub shared: PathBuf,
 }
 
 impl Output {
-    pub(crate) fn of(project: &Path) -> Self {
+    pub fn of(project: &Path) -> Self {
         let build = project.join(DIRECTORY).join("build");
         Self {
             wasm: build.join("app.wasm"),
@@ -33,6 +34,11 @@ impl Output {
     }
 }
 
+fn embedded(adapter: Adapter) -> anyhow::Result<&'static EmbeddedAdapter> {
+    let found = languages::named(adapter.name()).and_then(|one| one.adapter.as_ref());
+    found.with_context(|| format!("the adapter {} has no build", adapter.name()))
+}
+
 /// Writes this binary's version of the adapter into a project, unless it is there.
 ///
 /// # Errors
@@ -40,9 +46,9 @@ impl Output {
 pub(crate) fn install(project: &Path, adapter: Adapter) -> anyhow::Result<()> {
     let root = project.join(DIRECTORY);
     ensure!(!root.is_symlink(), "{} must not be a link", root.display());
-    let own = FILES.iter().copied();
-    let own = own.filter(|(path, _)| Path::new(path).starts_with(adapter.name()));
-    let files = own.chain([(".gitignore", &b"*\n"[..])]);
+    let own = embedded(adapter)?.files.iter();
+    let own = own.map(|(path, content)| (Path::new(adapter.name()).join(path), *content));
+    let files = own.chain([(".gitignore".into(), &b"*\n"[..])]);
     let is_current = |(path, content)| fs::read(root.join(path)).is_ok_and(|old| old == content);
     if files.clone().all(is_current) {
         return Ok(());
@@ -76,11 +82,9 @@ pub(crate) fn command(
     entry: &str,
     variables: &[String],
 ) -> anyhow::Result<Command> {
-    let (program, script) = match adapter {
-        Adapter::Python => ("python3", "build.py"),
-        Adapter::Typescript => ("node", "build.mjs"),
-        other => bail!("the adapter {} has no build", other.name()),
-    };
+    let EmbeddedAdapter {
+        program, script, ..
+    } = embedded(adapter)?;
     let cache = crate::cache::directory();
     let cache = cache.context("the build needs a cache; set HOME or EUSTON_CACHE")?;
     let mut command = Command::new(program);

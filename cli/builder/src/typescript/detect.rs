@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 
-use super::handler::{
+use crate::handler::{
     Build, Handler, Limit, NO_THREADS, NO_WEBSOCKETS, code_warnings, package_warnings, shell_word,
 };
-use super::tree::{self, Tree, depth, file_name, is_within, join, parent, setting};
-use crate::adapter::Adapter;
+use crate::tree::{self, Tree, depth, file_name, is_within, join, parent, setting};
+use euston_project::Adapter;
 
 const EXTENSIONS: &[&str] = &["ts", "mts", "tsx", "js", "mjs", "cjs", "jsx"];
 /// Usual names of the entry, best first.
@@ -84,14 +84,14 @@ const CODE: &[Limit] = &[
 ];
 
 /// A directory with a `package.json`.
-pub(super) struct Package<'a> {
-    pub(super) directory: &'a str,
-    pub(super) json: Value,
+pub(crate) struct Package<'a> {
+    pub(crate) directory: &'a str,
+    pub(crate) json: Value,
 }
 
 impl<'a> Package<'a> {
     /// Those nearest to the top first.
-    pub(super) fn all(tree: &'a Tree) -> Vec<Self> {
+    pub(crate) fn all(tree: &'a Tree) -> Vec<Self> {
         let files = tree.named(|name| name == "package.json").into_iter();
         let read = |(path, text)| {
             let (directory, json) = (parent(path), serde_json::from_str(text).ok()?);
@@ -101,7 +101,7 @@ impl<'a> Package<'a> {
     }
 
     /// The shell command that installs its packages once, and then runs `script`.
-    pub(super) fn command(&self, tree: &Tree, script: Option<&str>) -> String {
+    pub(crate) fn command(&self, tree: &Tree, script: Option<&str>) -> String {
         // A workspace has one lock file, at its top.
         let has_lock = |name: &str| tree.has(name) || tree.has(&join(self.directory, name));
         let locks = [
@@ -127,14 +127,14 @@ impl<'a> Package<'a> {
         }
     }
 
-    pub(super) fn has(&self, name: &str) -> bool {
+    pub(crate) fn has(&self, name: &str) -> bool {
         ["dependencies", "devDependencies"]
             .iter()
             .any(|list| self.json[list].get(name).is_some())
     }
 }
 
-pub(super) fn find(tree: &Tree) -> Option<Handler> {
+pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     let mut sources = tree.sources(EXTENSIONS);
     let configs = tree.named(|name| name.starts_with("wrangler.")).into_iter();
     let declared = Vec::from_iter(

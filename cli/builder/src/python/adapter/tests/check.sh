@@ -3,7 +3,7 @@
 set -eu
 
 adapter=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
-root=$(CDPATH='' cd -- "$adapter/../../.." && pwd)
+root=$(CDPATH='' cd -- "$adapter/../../../../.." && pwd)
 venv=$root/target/tools/python-adapter
 export PIP_NO_CACHE_DIR=1
 
@@ -19,13 +19,13 @@ export EUSTON_CACHE="${EUSTON_CACHE:-$root/target/tools/frameworks/python/cache}
 unset PYTHONDONTWRITEBYTECODE
 export PYTHONPYCACHEPREFIX="$venv/bytecode" PYTHONPATH="$adapter"
 cd "$adapter"
-"$venv/bin/mypy" --config-file tests/mypy.ini --cache-dir "$venv/mypy" build.py euston euston_build euston_guest tests/conftest.py tests/test_toolchain.py "$root/cli/templates/python/src"
+"$venv/bin/mypy" --config-file tests/mypy.ini --cache-dir "$venv/mypy" build.py euston euston_build euston_guest tests/conftest.py tests/test_toolchain.py "$root/cli/builder/src/python/template/src"
 "$venv/bin/pytest" --quiet -p no:cacheprovider --basetemp "$venv/tmp" tests
-cd "$root/cli/templates/python"
+cd "$root/cli/builder/src/python/template"
 # `euston new` adds the migrations.
 project=$venv/template
 rm -rf "$project"
 cp -R . "$project"
-cp -R ../migrations "$project/"
+cp -R ../../migrations "$project/"
 cd "$project"
 "$venv/bin/pytest" --quiet -p no:cacheprovider

@@ -1,26 +1,26 @@
 //! What the module of a language reports.
 
-use super::tree::find;
-use crate::adapter::Adapter;
+use crate::tree::find;
+use euston_project::Adapter;
 
-pub(super) const NO_WEBSOCKETS: &str =
+pub(crate) const NO_WEBSOCKETS: &str =
     "applications cannot accept WebSocket connections; use server-sent events";
-pub(super) const NO_THREADS: &str =
+pub(crate) const NO_THREADS: &str =
     "there are no threads or child processes; move background work to [events] in euston.toml";
 
 /// The code of a project that handles requests.
 #[derive(Debug)]
-pub(super) struct Handler {
+pub(crate) struct Handler {
     /// The framework, or the language.
-    pub(super) kind: &'static str,
+    pub(crate) kind: &'static str,
     /// The file in which it was found.
-    pub(super) path: String,
-    pub(super) build: Build,
-    pub(super) warnings: Vec<String>,
+    pub(crate) path: String,
+    pub(crate) build: Build,
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Debug)]
-pub(super) enum Build {
+pub(crate) enum Build {
     Adapter {
         adapter: Adapter,
         entry: String,
@@ -34,10 +34,10 @@ pub(super) enum Build {
 }
 
 /// Names or text that indicate a problem, and the problem with its remedy.
-pub(super) type Limit = (&'static [&'static str], &'static str);
+pub(crate) type Limit = (&'static [&'static str], &'static str);
 
 /// One warning for each limit that some of the `packages` run into.
-pub(super) fn package_warnings(limits: &[Limit], packages: &[String]) -> Vec<String> {
+pub(crate) fn package_warnings(limits: &[Limit], packages: &[String]) -> Vec<String> {
     let warning = |(names, problem): &Limit| {
         let found = names
             .iter()
@@ -49,13 +49,13 @@ pub(super) fn package_warnings(limits: &[Limit], packages: &[String]) -> Vec<Str
 }
 
 /// One warning for each limit that the code runs into, with the first such line.
-pub(super) fn code_warnings(limits: &[Limit], sources: &[(&str, &str)]) -> Vec<String> {
+pub(crate) fn code_warnings(limits: &[Limit], sources: &[(&str, &str)]) -> Vec<String> {
     let warning = |(parts, problem): &Limit| Some(format!("{}: {problem}", find(sources, parts)?));
     limits.iter().filter_map(warning).collect()
 }
 
 /// Quotes a word for `sh` if it needs that.
-pub(super) fn shell_word(word: &str) -> String {
+pub(crate) fn shell_word(word: &str) -> String {
     match word
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || "_-./".contains(c))

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 /// `EUSTON_CACHE`, or `euston` in the user's cache. It need not exist.
-pub(crate) fn directory() -> Option<PathBuf> {
+pub fn directory() -> Option<PathBuf> {
     let variable = |name| std::env::var_os(name).map(PathBuf::from);
     let absolute = |name| variable(name).filter(|path| path.is_absolute());
     if let Some(own) = variable("EUSTON_CACHE").and_then(|own| std::path::absolute(own).ok()) {

@@ -2,10 +2,10 @@
 
 use toml::{Table, Value};
 
-use super::handler::{
+use crate::handler::{
     Build, Handler, Limit, NO_THREADS, NO_WEBSOCKETS, code_warnings, package_warnings, shell_word,
 };
-use super::tree::{self, Tree, is_within, join, parent};
+use crate::tree::{self, Tree, is_within, join, parent};
 
 const OTHER_SERVERS: &[&str] = &["actix-web", "rocket", "warp", "poem", "salvo", "tide"];
 const COMPONENT_SDKS: &[&str] = &["spin-sdk", "wstd", "wasip2", "wasip3"];
@@ -80,7 +80,7 @@ const ENTRY: &str = r#"Add this to Cargo.toml:
     }
 "#;
 
-pub(super) fn find(tree: &Tree) -> Option<Handler> {
+pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     let manifests = tree.named(|name| name == "Cargo.toml").into_iter();
     let handlers = manifests
         .filter_map(|(path, text)| package(tree, path, &Value::Table(text.parse::<Table>().ok()?)));

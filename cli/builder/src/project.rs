@@ -4,35 +4,35 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use euston_machine::text_file;
-pub(crate) use euston_project::Settings as File;
+pub use euston_project::Settings as File;
 use euston_project::{SpinManifest, values};
 use euston_spin::MANIFEST_FILE;
 
 use crate::adapter;
 
-pub(crate) const FILE: &str = "euston.toml";
-pub(crate) const INDEX_PAGE: &str = "index.html";
+pub const FILE: &str = "euston.toml";
+pub const INDEX_PAGE: &str = "index.html";
 /// The label on everything that `euston deploy` creates. Its value is the workload's name.
-pub(crate) const NAME_LABEL: &str = euston_api::release::APPLICATION;
+pub const NAME_LABEL: &str = euston_api::release::APPLICATION;
 
 /// The label selector for the objects of a workload.
-pub(crate) fn selector(name: &str) -> String {
+pub fn selector(name: &str) -> String {
     format!("{NAME_LABEL}={name}")
 }
 
 /// A directory with an `euston.toml`.
 #[derive(Clone, Debug)]
-pub(crate) struct Project {
+pub struct Project {
     /// Empty for the current directory, so that paths in messages stay short.
-    pub(crate) directory: PathBuf,
-    pub(crate) file: File,
+    pub directory: PathBuf,
+    pub file: File,
     /// A `.wasm` file or a Spin manifest; without a guest, the directory of the site.
-    pub(crate) source: PathBuf,
+    pub source: PathBuf,
     has_guest: bool,
 }
 
 /// Whether a path without an `euston.toml` is a static site.
-pub(crate) fn is_site(path: &Path) -> bool {
+pub fn is_site(path: &Path) -> bool {
     path.join(INDEX_PAGE).is_file() && !path.join(MANIFEST_FILE).exists()
 }
 
@@ -40,13 +40,13 @@ pub(crate) fn is_site(path: &Path) -> bool {
 ///
 /// # Errors
 /// As [`workload_name`].
-pub(crate) fn directory_name(directory: &Path) -> anyhow::Result<String> {
+pub fn directory_name(directory: &Path) -> anyhow::Result<String> {
     let directory = Path::new(".").join(directory).canonicalize()?;
     workload_name(&directory.file_name().unwrap_or_default().to_string_lossy())
 }
 
 /// Where the `euston.toml` of a directory or TOML file would be; `None` for any other file.
-pub(crate) fn file_of(path: &Path) -> Option<PathBuf> {
+pub fn file_of(path: &Path) -> Option<PathBuf> {
     if path == Path::new(".") {
         Some(FILE.into())
     } else if path.is_dir() {
@@ -65,7 +65,7 @@ impl Project {
     ///
     /// # Errors
     /// If the file cannot be read or is invalid.
-    pub(crate) fn find(path: &Path) -> anyhow::Result<Option<Self>> {
+    pub fn find(path: &Path) -> anyhow::Result<Option<Self>> {
         let Some(location) = file_of(path) else {
             return Ok(None);
         };
@@ -108,7 +108,7 @@ impl Project {
     }
 
     /// Its `.wasm` file or Spin manifest; `None` if it is only a static site.
-    pub(crate) fn guest(&self) -> Option<&Path> {
+    pub fn guest(&self) -> Option<&Path> {
         self.has_guest.then_some(&self.source)
     }
 
@@ -116,7 +116,7 @@ impl Project {
     ///
     /// # Errors
     /// If the manifest cannot be read or is invalid.
-    pub(crate) fn spin_manifest(&self) -> anyhow::Result<Option<SpinManifest>> {
+    pub fn spin_manifest(&self) -> anyhow::Result<Option<SpinManifest>> {
         let read = || read_spin_manifest(&self.source);
         is_toml(&self.source).then(read).transpose()
     }
@@ -127,17 +127,17 @@ fn read_spin_manifest(path: &Path) -> anyhow::Result<SpinManifest> {
 }
 
 /// What selects a project's application.
-pub(crate) struct Identity {
-    pub(crate) name: String,
-    pub(crate) namespace: Option<String>,
-    pub(crate) context: Option<String>,
+pub struct Identity {
+    pub name: String,
+    pub namespace: Option<String>,
+    pub context: Option<String>,
 }
 
 /// The project in the current directory, which need not be built.
 ///
 /// # Errors
 /// If its `euston.toml` or `spin.toml` is invalid.
-pub(crate) fn current() -> anyhow::Result<Option<Identity>> {
+pub fn current() -> anyhow::Result<Option<Identity>> {
     let (file, source) = match Project::find(Path::new("."))? {
         Some(project) => (project.file, project.source),
         None if Path::new(MANIFEST_FILE).exists() => (File::default(), MANIFEST_FILE.into()),
@@ -162,7 +162,7 @@ pub(crate) fn current() -> anyhow::Result<Option<Identity>> {
 ///
 /// # Errors
 /// If the result is not a valid name.
-pub(crate) fn workload_name(original: &str) -> anyhow::Result<String> {
+pub fn workload_name(original: &str) -> anyhow::Result<String> {
     let words = original.split(|c: char| !c.is_ascii_alphanumeric());
     let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
     let name = values::name(&words.join("-").to_ascii_lowercase()).ok();

@@ -5,12 +5,12 @@ use euston_project::SpinManifest;
 use euston_spin::MANIFEST_FILE;
 use serde_json::json;
 
-use super::handler::{Build, Handler};
-use super::site::{self, Site};
-use super::tree::{Tree, depth, extension};
-use super::{javascript, python, rust};
-use crate::adapter::Adapter;
+use crate::handler::{Build, Handler};
+use crate::languages;
 use crate::project::{FILE, workload_name};
+use crate::site::{self, Site};
+use crate::tree::{Tree, depth, extension};
+use euston_project::Adapter;
 
 const GO: &str = "Go's net/http server cannot run, because a Go module has no sockets. Use Spin's Go SDK, with a spin.toml";
 
@@ -22,24 +22,24 @@ const GATEWAY: &str = "\n[gateway]\n# Once a domain has a certificate, redirect 
 const SANDBOX: &str = "\n[sandbox]\n# A new sandbox for each request would be several times slower. Requests in the same sandbox share global variables.\n";
 
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     /// What was recognised.
-    pub(super) kinds: Vec<&'static str>,
+    pub(crate) kinds: Vec<&'static str>,
     /// The content of `euston.toml`.
-    pub(super) text: String,
+    pub(crate) text: String,
     /// What will not work, and what to change.
-    pub(super) warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Plan {
     /// # Errors
     /// If the project is of no known kind.
-    pub(super) fn new(tree: &Tree, directory_name: &str) -> anyhow::Result<Self> {
+    pub(crate) fn new(tree: &Tree, directory_name: &str) -> anyhow::Result<Self> {
         if tree.has(MANIFEST_FILE) {
             return spin(tree, directory_name);
         }
-        let found = [rust::find(tree), python::find(tree), javascript::find(tree)];
-        let mut handlers = Vec::from_iter(found.into_iter().flatten());
+        let found = languages::ALL.iter().filter_map(|one| (one.detect)(tree));
+        let mut handlers = Vec::from_iter(found);
         handlers.sort_by_key(|handler| depth(&handler.path));
         let (handler, site) = (handlers.first(), site::find(tree, handlers.first()));
         let go = tree

@@ -293,15 +293,7 @@ fn a_second_run_only_installs_the_adapter() {
         fs::create_dir_all(dir.join(path).parent().unwrap()).unwrap();
         fs::write(dir.join(path), text).unwrap();
     }
-    let init = || {
-        run(
-            &InitArgs {
-                directory: dir.to_owned(),
-            },
-            Format::Text,
-        )
-        .unwrap()
-    };
+    let init = || run(dir).unwrap();
     init();
     let file = dir.join(project::FILE);
     let edited = fs::read_to_string(&file).unwrap() + "# mine";

@@ -1,16 +1,16 @@
 //! Finds the static files of a project: the output of a front end's build, or a directory with an `index.html`.
 
-use super::handler::Handler;
-use super::javascript::Package;
-use super::tree::{self, Tree, is_within, join, setting};
+use crate::handler::Handler;
+use crate::tree::{self, Tree, is_within, join, setting};
+use crate::typescript::detect::Package;
 
 #[derive(Debug)]
-pub(super) struct Site {
-    pub(super) kind: &'static str,
-    pub(super) directory: String,
-    pub(super) command: Option<String>,
-    pub(super) is_single_page: bool,
-    pub(super) warnings: Vec<String>,
+pub(crate) struct Site {
+    pub(crate) kind: &'static str,
+    pub(crate) directory: String,
+    pub(crate) command: Option<String>,
+    pub(crate) is_single_page: bool,
+    pub(crate) warnings: Vec<String>,
 }
 
 enum Output {
@@ -78,7 +78,7 @@ const ALONE: &[&str] = &[
     "src",
 ];
 
-pub(super) fn find(tree: &Tree, handler: Option<&Handler>) -> Option<Site> {
+pub(crate) fn find(tree: &Tree, handler: Option<&Handler>) -> Option<Site> {
     let packages = Package::all(tree);
     // A documentation site is not the application's front end.
     let mut packages = packages

@@ -1,59 +1,37 @@
-//! `euston new`: a project from a template. See docs/guides/languages.md.
-
-mod template;
-mod toolchain;
+//! Creates a project from the template of a language.
 
 use std::fs;
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
 use anyhow::{Context, bail};
-use euston_api::names;
-use serde_json::json;
 
-use self::template::Template;
 use crate::adapter;
-use crate::output::{self, Format};
+use crate::language::Language;
 use crate::project::Project;
 
-#[derive(clap::Args, Debug)]
-pub(crate) struct NewArgs {
-    /// Name of the application and of its directory
-    #[arg(value_parser = name)]
-    name: String,
-    /// Language of the project
-    #[arg(short, long)]
-    template: Template,
-}
+/// Stands for the project's name. It is a valid name itself, so that linters can check the files.
+const PLACEHOLDER: &str = "project-name";
 
-fn name(text: &str) -> Result<String, String> {
-    let problem = names::dns1035_label(text).into_iter().next();
-    problem.map_or_else(|| Ok(text.to_owned()), Err)
-}
-
-/// Runs the command. A missing toolchain is only a warning.
+/// Writes the project to the directory `name`, and returns the paths within it.
 ///
 /// # Errors
 /// If one of the files exists or cannot be written.
-pub(crate) async fn run(args: &NewArgs, format: Format) -> anyhow::Result<()> {
-    let NewArgs { name, template } = args;
-    let files = template.files(name);
+pub fn create(language: &Language, name: &str) -> anyhow::Result<Vec<&'static str>> {
+    let files = files(language, name);
     write(Path::new(name), &files)?;
     if let Some(adapter) = Project::find(Path::new(name))?.and_then(|one| one.file.adapter) {
         adapter::install(Path::new(name), adapter)?;
     }
-    let missing = toolchain::missing(*template).await;
-    let paths: Vec<_> = files.iter().map(|(path, _)| *path).collect();
-    if format == Format::Json {
-        return output::json(&json!({"name": name, "files": paths, "missing": missing}));
-    }
-    output::text(&format!("Created {name}/ with {}\n", paths.join(", ")))?;
-    for toolchain::Missing { tool, install } in &missing {
-        eprintln!("\nwarning: the build needs {tool}. Install it with\n\n  {install}");
-    }
-    output::text(&format!(
-        "\nBuild and run it with\n\n  cd {name}\n  euston deploy   # needs a cluster, such as `euston dev`\n"
-    ))
+    Ok(files.iter().map(|(path, _)| *path).collect())
+}
+
+/// Relative paths and contents. `name` must be a DNS label, which needs no quoting in any of the files.
+fn files(language: &Language, name: &str) -> Vec<(&'static str, String)> {
+    let files = language.template.iter();
+    files
+        .map(|(path, text)| (*path, text.replace(PLACEHOLDER, name)))
+        .collect()
 }
 
 /// Writes nothing if one of the files exists.
@@ -79,10 +57,11 @@ fn write(dir: &Path, files: &[(&str, String)]) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{languages, project, python, rust};
 
     #[test]
     fn nothing_is_written_if_a_path_is_taken() {
-        let files = Template::Rust.files("shop");
+        let files = files(&rust::LANGUAGE, "shop");
         for (taken, expected) in [
             ("euston.toml", "euston.toml exists"),
             ("src", "cannot create"),
@@ -100,7 +79,22 @@ mod tests {
     fn a_directory_with_other_files_is_used() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("README.md"), "mine").unwrap();
-        write(dir.path(), &Template::Python.files("shop")).unwrap();
+        write(dir.path(), &files(&python::LANGUAGE, "shop")).unwrap();
         assert!(dir.path().join("src/app.py").is_file());
+    }
+
+    #[test]
+    fn every_project_has_its_name_and_checks_its_rollouts() {
+        for language in languages::ALL {
+            let (template, files) = (language.name, files(language, "shop"));
+            let found = files.iter().find(|(path, _)| *path == project::FILE);
+            let (_, text) = found.unwrap();
+            if let Err(error) = project::File::parse(text) {
+                panic!("{template:?}: {error}");
+            }
+            for line in ["name = \"shop\"", "rollout-check = true"] {
+                assert!(text.lines().any(|own| own == line), "{template:?}: {line}");
+            }
+        }
     }
 }

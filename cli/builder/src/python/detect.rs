@@ -2,11 +2,11 @@
 
 use toml::{Table, Value};
 
-use super::handler::{
+use crate::handler::{
     Build, Handler, Limit, NO_THREADS, NO_WEBSOCKETS, code_warnings, package_warnings,
 };
-use super::tree::{Tree, depth, file_name, is_comment, is_within, parent};
-use crate::adapter::Adapter;
+use crate::tree::{Tree, depth, file_name, is_comment, is_within, parent};
+use euston_project::Adapter;
 
 const GENERIC: &str = "Python";
 
@@ -125,7 +125,7 @@ enum Evidence {
     Factory,
 }
 
-pub(super) fn find(tree: &Tree) -> Option<Handler> {
+pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     let mut sources = tree.sources(&["py"]);
     let mut candidates = served(tree, &sources);
     for (path, text) in &sources {

@@ -1,0 +1,79 @@
+//! Writes the `euston.toml` of an existing project.
+//!
+//! `tree` reads the project's files. The other steps have no I/O: each language finds its handler, `site` finds static files,
+//! and `plan` combines them.
+
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use euston_machine::text_file;
+use serde::Serialize;
+
+use self::plan::Plan;
+use crate::project::{self, File};
+use crate::tree::Tree;
+
+/// What [`run`] found and did.
+#[derive(Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Outcome {
+    pub file: PathBuf,
+    /// False if the file existed.
+    pub created: bool,
+    /// What was recognised.
+    pub kinds: Vec<&'static str>,
+    /// What will not work, and what to change.
+    pub warnings: Vec<String>,
+}
+
+/// Writes the file unless it exists, and installs the project's adapter.
+///
+/// # Errors
+/// If the project is of no known kind, its `euston.toml` is invalid, or a file cannot be written.
+pub fn run(directory: &Path) -> anyhow::Result<Outcome> {
+    let path = project::file_of(directory).filter(|_| directory.is_dir());
+    let path = path.with_context(|| {
+        format!(
+            "{} is not a directory; `euston new` creates a project",
+            directory.display()
+        )
+    })?;
+    if let Some(text) = text_file::read_optional(&path)? {
+        install_adapter(directory, &text).with_context(|| path.display().to_string())?;
+        return Ok(Outcome {
+            file: path,
+            ..Outcome::default()
+        });
+    }
+    let absolute = directory.canonicalize()?;
+    let name = absolute.file_name().unwrap_or_default().to_string_lossy();
+    let Plan {
+        kinds,
+        text,
+        warnings,
+    } = Plan::new(&Tree::read(directory)?, &name)?;
+    install_adapter(directory, &text)?;
+    fs::File::create_new(&path)
+        .and_then(|mut file| file.write_all(text.as_bytes()))
+        .with_context(|| format!("cannot create {}", path.display()))?;
+    Ok(Outcome {
+        file: path,
+        created: true,
+        kinds,
+        warnings,
+    })
+}
+
+/// Editors and unit tests need the adapter before the first build.
+fn install_adapter(directory: &Path, text: &str) -> anyhow::Result<()> {
+    if let Some(adapter) = File::parse(text)?.adapter {
+        crate::adapter::install(directory, adapter)?;
+    }
+    Ok(())
+}

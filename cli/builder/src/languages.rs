@@ -1,0 +1,12 @@
+//! The supported languages.
+
+use crate::language::Language;
+use crate::{python, rust, typescript};
+
+/// Of two handlers at the same depth in a project, `euston init` takes that of the earlier language.
+pub const ALL: &[Language] = &[rust::LANGUAGE, python::LANGUAGE, typescript::LANGUAGE];
+
+/// The language with this [`Language::name`].
+pub fn named(name: &str) -> Option<&'static Language> {
+    ALL.iter().find(|language| language.name == name)
+}

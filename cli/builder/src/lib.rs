@@ -1,0 +1,19 @@
+//! Recognises, creates and builds projects, without a cluster. See README.md.
+//!
+//! Only the `euston` command uses this crate, and its API is not stable.
+
+pub mod adapter;
+pub mod cache;
+mod handler;
+pub mod init;
+pub mod language;
+pub mod languages;
+pub mod project;
+mod python;
+pub mod run;
+mod rust;
+mod site;
+pub mod template;
+pub mod toolchain;
+mod tree;
+mod typescript;

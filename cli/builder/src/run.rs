@@ -1,0 +1,149 @@
+//! Runs a project's build commands, and its adapter.
+
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use euston_project::Adapter;
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::process::Command;
+
+use crate::adapter;
+use crate::project::{FILE, Project};
+
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The exit code of a shell that cannot find a program.
+const NOT_FOUND: i32 = 127;
+
+/// The steps that build a project.
+#[derive(Debug, PartialEq)]
+pub struct Build {
+    /// Each with its working directory.
+    commands: Vec<(PathBuf, String)>,
+    /// Runs after them.
+    adapter: Option<AdapterBuild>,
+    /// Directories, each with the patterns of its sources. Without patterns, every file is one.
+    pub sources: Vec<(PathBuf, Vec<String>)>,
+}
+
+#[derive(Debug, PartialEq)]
+struct AdapterBuild {
+    directory: PathBuf,
+    adapter: Adapter,
+    entry: String,
+    /// The names that the deployment sets.
+    variables: Vec<String>,
+}
+
+impl Build {
+    /// The project's command, or else those of its Spin components. `None` if there is nothing to run.
+    /// `variables` are the names that the deployment sets.
+    ///
+    /// # Errors
+    /// If the Spin manifest is invalid, or `build.watch` has no effect.
+    pub fn of(project: &Project, variables: Vec<String>) -> anyhow::Result<Option<Self>> {
+        let (file, directory) = (&project.file, &project.directory);
+        let (mut commands, mut sources) = (Vec::new(), Vec::new());
+        if let Some(command) = &file.build_command {
+            commands.push((directory.clone(), command.clone()));
+            sources.push((directory.clone(), Vec::new()));
+        } else if let Some(manifest) = project.spin_manifest()? {
+            for build in manifest.builds {
+                let workdir = project.source.parent().unwrap_or(directory);
+                let workdir = workdir.join(&build.workdir);
+                sources.push((workdir.clone(), build.watch));
+                commands.extend(build.commands.into_iter().map(|one| (workdir.clone(), one)));
+            }
+        }
+        let adapter = file.adapter.zip(file.entry.clone());
+        let adapter = adapter.map(|(adapter, entry)| AdapterBuild {
+            directory: Path::new(".").join(directory),
+            adapter,
+            entry,
+            variables,
+        });
+        if adapter.is_some() && commands.is_empty() {
+            sources.push((directory.clone(), Vec::new()));
+        }
+        let has_steps = !commands.is_empty() || adapter.is_some();
+        if !file.build_watch.is_empty() {
+            ensure!(
+                has_steps,
+                "{FILE}: build.watch has no effect without a build command"
+            );
+            sources = vec![(directory.clone(), file.build_watch.clone())];
+        }
+        Ok(has_steps.then_some(Self {
+            commands,
+            adapter,
+            sources,
+        }))
+    }
+
+    /// Stops at the first command that fails. All output goes to stderr.
+    ///
+    /// # Errors
+    /// If a command fails, or takes more than an hour.
+    pub async fn run(&self) -> anyhow::Result<()> {
+        for (directory, command) in &self.commands {
+            eprintln!("Building: {}", command.trim().replace('\n', "\n          "));
+            let mut shell = Command::new("/bin/sh");
+            // With -e, a failure in any line of a script fails the build.
+            shell.args(["-e", "-c", command]);
+            run(&Path::new(".").join(directory), shell).await?;
+        }
+        if let Some(build) = &self.adapter {
+            eprintln!("Building: {}", build.entry);
+            adapter::install(&build.directory, build.adapter)?;
+            let command = adapter::command(build.adapter, &build.entry, &build.variables)?;
+            run(&build.directory, command).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Terminates the shell and its children when a build is abandoned.
+struct ProcessGroup(Option<Pid>);
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        if let Some(pid) = self.0 {
+            // It may have ended meanwhile.
+            let _ = kill_process_group(pid, Signal::TERM);
+        }
+    }
+}
+
+async fn run(directory: &Path, mut command: Command) -> anyhow::Result<()> {
+    let program = command.as_std().get_program().display().to_string();
+    let mut child = command
+        .current_dir(directory)
+        .stdin(Stdio::null())
+        .stdout(std::io::stderr().as_fd().try_clone_to_owned()?)
+        .process_group(0)
+        .spawn()
+        .with_context(|| {
+            format!(
+                "cannot start {program} for the build in {}",
+                directory.display()
+            )
+        })?;
+    let pid = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
+    let mut group = ProcessGroup(pid);
+    let Ok(status) = tokio::time::timeout(COMMAND_TIMEOUT, child.wait()).await else {
+        bail!("the build did not finish within an hour");
+    };
+    group.0 = None;
+    let status = status?;
+    ensure!(
+        status.code() != Some(NOT_FOUND),
+        "the build needs a program that is not installed or not in PATH; nothing was deployed"
+    );
+    ensure!(
+        status.success(),
+        "the build failed ({status}); nothing was deployed"
+    );
+    Ok(())
+}
