@@ -4,32 +4,32 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
-use crate::agent::AgentArgs;
-use crate::app::AppArgs;
-use crate::backup::BackupArgs;
-use crate::certificate::CertificateCommand;
-use crate::dashboard::DashboardArgs;
-use crate::db::DbArgs;
-use crate::deploy::DeployArgs;
-use crate::dev::DevArgs;
-use crate::encryption::EncryptionCommand;
-use crate::event::EventArgs;
-use crate::global::Global;
-use crate::image::ImageCommand;
-use crate::init::InitArgs;
-use crate::kubeconfig::KubeconfigArgs;
-use crate::kv::KvArgs;
-use crate::member::MemberCommand;
-use crate::new::NewArgs;
-use crate::reload::ReloadArgs;
-use crate::secret::SecretArgs;
-use crate::server::ServerArgs;
-use crate::snapshot::SnapshotCommand;
-use crate::status::StatusArgs;
-use crate::store::StoreArgs;
-use crate::token::TokenCommand;
-use crate::version::VersionArgs;
-use crate::volume::VolumeArgs;
+use crate::common::global::Global;
+use crate::developer::app::AppArgs;
+use crate::developer::dashboard::DashboardArgs;
+use crate::developer::db::DbArgs;
+use crate::developer::deploy::DeployArgs;
+use crate::developer::event::EventArgs;
+use crate::developer::image::ImageCommand;
+use crate::developer::init::InitArgs;
+use crate::developer::kv::KvArgs;
+use crate::developer::new::NewArgs;
+use crate::developer::secret::SecretArgs;
+use crate::machine::agent::AgentArgs;
+use crate::machine::dev::DevArgs;
+use crate::machine::reload::ReloadArgs;
+use crate::machine::server::ServerArgs;
+use crate::machine::store::StoreArgs;
+use crate::operator::backup::BackupArgs;
+use crate::operator::certificate::CertificateCommand;
+use crate::operator::encryption::EncryptionCommand;
+use crate::operator::kubeconfig::KubeconfigArgs;
+use crate::operator::member::MemberCommand;
+use crate::operator::snapshot::SnapshotCommand;
+use crate::operator::status::StatusArgs;
+use crate::operator::token::TokenCommand;
+use crate::operator::version::VersionArgs;
+use crate::operator::volume::VolumeArgs;
 
 /// Kubernetes for WebAssembly: one binary, stock kubectl.
 #[derive(Parser, Debug)]
@@ -122,8 +122,8 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
-    use crate::dev::args::ImageFile;
-    use crate::output::Format;
+    use crate::common::output::Format;
+    use crate::machine::dev::args::ImageFile;
 
     fn parse(line: &str) -> Result<Cli, String> {
         Cli::try_parse_from(line.split_whitespace()).map_err(|e| e.to_string())

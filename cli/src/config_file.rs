@@ -12,7 +12,7 @@ use euston_machine::text_file;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 
-use crate::config_flag::FLAG;
+use crate::machine::config_flag::FLAG;
 
 /// The values of each flag, as written.
 type Settings = BTreeMap<String, Vec<String>>;

@@ -2,64 +2,17 @@
 
 // First, because it defines macros for the others.
 #[macro_use]
-mod terminal;
+mod common;
 
-mod acme;
-mod agent;
-mod api_options;
-mod app;
 mod args;
-mod backup;
-mod certificate;
-mod cloud;
-mod cluster;
 mod config_file;
-mod config_flag;
-mod dashboard;
-mod db;
-mod deploy;
-mod dev;
-mod download;
-mod encryption;
-mod event;
-mod executor;
-mod gateway;
-mod global;
-mod hollow;
-mod image;
-mod init;
-mod kubeconfig;
-mod kubeconfig_file;
-mod kv;
-mod logging;
+mod developer;
+mod machine;
 mod manual;
-mod member;
-mod new;
-mod node_images;
-mod node_options;
 mod node_plan;
 mod node_process;
-mod output;
-mod parse;
-mod partial_file;
+mod operator;
 mod preflight;
-mod proxy;
-mod registration;
-mod reload;
-mod retries;
-mod scheduling;
-mod secret;
-mod server;
-mod sessions;
-mod signals;
-mod snapshot;
-mod spin_project;
-mod status;
-mod store;
-mod streaming;
-mod token;
-mod version;
-mod volume;
 
 use std::ffi::OsString;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -67,11 +20,17 @@ use std::process::ExitCode;
 
 use args::{Cli, Command};
 use clap::{CommandFactory, Parser};
+use common::{executor, logging, output, proxy};
+use developer::{app, dashboard, db, deploy, event, image, init, kv, new, secret};
 use euston_machine::{ownership, systemd, telemetry};
 use euston_supervisor::reload::{Inheritance, Invocation};
 use euston_supervisor::{protocol, sandbox_host};
 use futures::FutureExt;
+use machine::{agent, dev, hollow, reload, server, store};
 use node_plan::Flags;
+use operator::{
+    backup, certificate, encryption, kubeconfig, member, snapshot, status, token, version, volume,
+};
 
 #[allow(unsafe_code)] // see SAFETY
 fn main() -> ExitCode {

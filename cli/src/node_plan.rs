@@ -12,7 +12,7 @@ use euston_supervisor::child::{Confinement, Spec};
 use euston_supervisor::protocol::{NodePlan, Plan, VERSION};
 
 use crate::args::{Cli, Command};
-use crate::config_flag;
+use crate::machine::config_flag;
 
 /// A server's flags that can name a file or directory with keys or tokens.
 const SECRET_FLAGS: [&str; 7] = [

@@ -8,7 +8,7 @@ use euston_machine::machine;
 use euston_supervisor::child::{self, NodeConfig, Setup, Spec};
 
 use crate::args::{Cli, Command};
-use crate::{executor, logging, output};
+use crate::common::{executor, logging, output};
 
 /// # Safety
 /// The process must have neither opened a file nor started a thread.

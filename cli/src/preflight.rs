@@ -10,7 +10,7 @@ use euston_platform::hardening;
 use euston_supervisor::protocol::Needs;
 
 use crate::args::{Cli, Command};
-use crate::{agent, server};
+use crate::machine::{agent, server};
 
 /// Reads every file and setting of a server or agent. Returns what only the running one can check.
 pub(crate) async fn configuration(command: &Command) -> anyhow::Result<Needs> {

@@ -8,13 +8,25 @@ type Layers = &'static [&'static [&'static str]];
 
 /// Checks the modules of a crate's source folder. The crate's root may use all of them.
 fn check(folder: &str, layers: Layers) {
+    check_sources(folder, layers, |code| code);
+}
+
+/// Checks the submodules of one top-level module, as if it were a crate.
+fn check_part(folder: &str, part: &str, layers: Layers) {
+    check_sources(&format!("{folder}/{part}"), layers, |code| {
+        code.replace("crate::", "outer::")
+            .replace(&format!("outer::{part}::"), "crate::")
+    });
+}
+
+fn check_sources(folder: &str, layers: Layers, rewrite: impl Fn(String) -> String) {
     let folder = metadata().workspace_root.join(folder);
     let layer = |name: &str| layers.iter().position(|row| row.contains(&name));
     let mut missing: BTreeSet<&str> = layers.concat().into_iter().collect();
     let mut wrong = Vec::new();
     for (path, code) in sources(&folder) {
         let file = path.strip_prefix(&folder).unwrap().to_str().unwrap();
-        if file == "lib.rs" || file == "main.rs" {
+        if matches!(file, "lib.rs" | "main.rs" | "mod.rs") {
             continue;
         }
         let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
@@ -25,7 +37,7 @@ fn check(folder: &str, layers: Layers) {
             wrong.push(format!("{file}: {top} has no layer"));
             continue;
         };
-        for name in imports::top_level_names(&module, &code) {
+        for name in imports::top_level_names(&module, &rewrite(code)) {
             // A name without a layer is a re-export of the root, which could hide an upward import.
             if name != top && layer(name).is_none_or(|other| other <= own) {
                 wrong.push(format!(
@@ -47,32 +59,69 @@ fn the_command_line_imports_only_lower_layers() {
             &["node_plan", "preflight"],
             &["config_file", "manual", "node_process"],
             &["args"],
-            // Commands.
-            &["dev", "hollow", "member", "snapshot"],
+            &["machine"],
+            &["developer"],
+            &["operator"],
+            &["common"],
+        ],
+    );
+    check_part(
+        "cli/src",
+        "machine",
+        &[
+            &["dev", "hollow"],
             &["server"],
-            &["agent", "cloud", "init", "new", "store"],
-            &["dashboard", "reload", "secret", "volume"],
-            &["app"],
-            &["certificate", "deploy", "encryption"],
-            &["db", "event", "image", "kv", "token", "version"],
-            &["backup"],
-            &["kubeconfig", "status", "streaming"],
-            // Flags and helpers that commands share.
-            &["acme", "cluster"],
-            &["global"],
-            &["logging", "node_options", "signals", "spin_project"],
+            &["agent", "cloud", "reload", "store"],
+            &["node_options"],
             &[
                 "api_options",
                 "config_flag",
-                "executor",
                 "gateway",
-                "kubeconfig_file",
                 "node_images",
                 "registration",
                 "scheduling",
             ],
+        ],
+    );
+    check_part(
+        "cli/src",
+        "developer",
+        &[
+            &["dashboard", "init", "new", "secret"],
+            &["app"],
+            &["deploy"],
+            &["db", "event", "image", "kv"],
+            &["spin_project"],
+        ],
+    );
+    check_part(
+        "cli/src",
+        "operator",
+        &[
+            &["member", "snapshot", "volume"],
+            &[
+                "backup",
+                "certificate",
+                "encryption",
+                "kubeconfig",
+                "status",
+                "token",
+                "version",
+            ],
+        ],
+    );
+    check_part(
+        "cli/src",
+        "common",
+        &[
+            &["streaming"],
+            &["acme", "cluster"],
+            &["global"],
+            &["logging", "signals"],
             &[
                 "download",
+                "executor",
+                "kubeconfig_file",
                 "output",
                 "parse",
                 "partial_file",

@@ -1,0 +1,53 @@
+//! What the commands of `euston db` share.
+
+use std::time::Duration;
+
+use anyhow::anyhow;
+use euston_client::{Api, errors};
+use euston_data::Name;
+use euston_kinds::data::Database;
+
+use crate::common::output::Format;
+
+/// For a request to the Kubernetes API, and for a deletion to finish.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The namespace that a command addresses.
+pub(super) struct Session {
+    pub(super) client: kube::Client,
+    pub(super) namespace: String,
+    pub(super) format: Format,
+}
+
+pub(super) async fn request<T>(work: impl Future<Output = kube::Result<T>>) -> anyhow::Result<T> {
+    let result = tokio::time::timeout(TIMEOUT, Box::pin(work)).await;
+    let result = result.map_err(|_| anyhow!("no response within {TIMEOUT:?}"))?;
+    result.map_err(|error| match errors::status(&error) {
+        Some(status) => anyhow!("{}", status.message),
+        None => error.into(),
+    })
+}
+
+impl Session {
+    pub(super) fn api(&self) -> Api<Database> {
+        Api::namespaced(self.client.clone(), &self.namespace)
+    }
+
+    /// A name without a dot is an application's, unless a database has exactly that name.
+    pub(super) async fn resolve(&self, text: &str) -> anyhow::Result<Name> {
+        let name = Name::new(&self.namespace, text)?;
+        let exists = async {
+            match self.api().get_opt(text).await {
+                // The user may have rights to a database's content alone.
+                Err(error) if errors::status(&error).is_some_and(|status| status.code == 403) => {
+                    Ok(false)
+                }
+                found => found.map(|found| found.is_some()),
+            }
+        };
+        if text.contains('.') || request(exists).await? {
+            return Ok(name);
+        }
+        Ok(Name::new(&self.namespace, &format!("{text}.default"))?)
+    }
+}

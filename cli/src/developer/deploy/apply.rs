@@ -1,0 +1,317 @@
+//! Pushes the image and writes the objects. Nothing is written until the server has validated every object.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, bail, ensure};
+use euston_api::scaling::REPLICAS_AWAKE;
+use euston_builder::project::NAME_LABEL;
+use euston_data::names::APPLICATION_ANNOTATION;
+use euston_images::ImageClient;
+use euston_spin::BucketScope;
+use serde_json::Value;
+
+use super::args::DeployArgs;
+use super::data::Migrations;
+use super::json::{number, text};
+use super::manifests::{self, Choices, Https};
+use super::plan::Plan;
+use super::target::Target;
+use super::variables::Setting;
+use super::{buckets, domains, events, gateway, migrate, removals, reset, url};
+use crate::developer::db::client::why_disabled;
+use crate::developer::image::Source;
+
+pub(super) struct Applied {
+    pub(super) replicas: i32,
+    pub(super) removed: Vec<String>,
+    /// The Deployment before the change, or null.
+    pub(super) previous: Value,
+    pub(super) events: Option<events::Changes>,
+}
+
+/// The objects that an earlier deployment created.
+#[derive(Default)]
+struct Existing {
+    deployment: Value,
+    job: Value,
+    service: Value,
+    ingress: Value,
+    /// The kinds among them that are deleted.
+    obsolete: Vec<&'static str>,
+}
+
+impl Existing {
+    async fn read(target: &Target, plan: &Plan) -> anyhow::Result<Self> {
+        let (mut existing, name) = (Self::default(), &plan.name);
+        let workload = plan.workload.kind();
+        for (kind, slot, is_wanted) in [
+            (
+                "Deployment",
+                &mut existing.deployment,
+                workload == "Deployment",
+            ),
+            ("Job", &mut existing.job, workload == "Job"),
+            (
+                "Service",
+                &mut existing.service,
+                plan.workload.port().is_some(),
+            ),
+            ("Ingress", &mut existing.ingress, !plan.domains.is_empty()),
+        ] {
+            let object = match target.get(kind, name).await {
+                // A role may lack Ingresses.
+                Err(_) if kind == "Ingress" && !is_wanted => continue,
+                object => object?,
+            };
+            if object["metadata"]["labels"][NAME_LABEL] != *name {
+                ensure!(
+                    object.is_null() || !is_wanted,
+                    "{kind} {name} exists and was not created by `euston deploy`; delete it or use --name"
+                );
+                continue;
+            }
+            // A Job is immutable, so it is replaced.
+            if !is_wanted || kind == "Job" {
+                existing.obsolete.push(kind);
+            }
+            *slot = object;
+        }
+        Ok(existing)
+    }
+
+    fn workload(&self) -> &Value {
+        match self.deployment {
+            Value::Null => &self.job,
+            _ => &self.deployment,
+        }
+    }
+}
+
+/// The plan with the repository `NAMESPACE/NAME` if the user may push only there, as a team's role allows.
+pub(super) async fn with_repository(target: &Target, args: &DeployArgs, plan: &Plan) -> Plan {
+    let of_team = format!("{}/{}", target.namespace, plan.name);
+    let is_team = args.repository.is_none()
+        && target.may_push(&plan.repository).await == Some(false)
+        && target.may_push(&of_team).await == Some(true);
+    match is_team {
+        true => plan.clone().in_repository(of_team),
+        false => plan.clone(),
+    }
+}
+
+pub(super) async fn run(
+    target: &Target,
+    args: &DeployArgs,
+    (source, plan): (&Source, &Plan),
+    migrated: &mut Migrations,
+    warnings: &mut Vec<String>,
+) -> anyhow::Result<Applied> {
+    let name = &plan.name;
+    let existing = Existing::read(target, plan).await?;
+    check_references(target, args, plan).await?;
+    let current = current_replicas(&existing.deployment).filter(|_| plan.workload.kind() != "Job");
+    let current_port = u16::try_from(url::node_port(&existing.service)).ok();
+    let current_port = current_port.filter(|port| *port != 0);
+    let events =
+        events::Changes::prepare(target, plan, args, &existing.deployment, warnings).await?;
+    let is_protected = plan.workload.port().is_some()
+        && args
+            .project
+            .as_ref()
+            .is_some_and(|one| one.file.protect_event_paths);
+    let draining_paths = events
+        .as_ref()
+        .filter(|_| is_protected)
+        .map(events::Changes::draining_paths)
+        .unwrap_or_default();
+    for path in &draining_paths {
+        warnings.push(format!(
+            "{path} stays protected; the first deployment after its backlog has drained opens it"
+        ));
+    }
+    let https = domains::prepare(target, plan, &existing.ingress).await?;
+    let wants_https = args
+        .project
+        .as_ref()
+        .is_some_and(|one| one.file.gateway.https_only);
+    if wants_https && https == Https::Off && !plan.domains.is_empty() {
+        warnings.push(format!(
+            "gateway.https-only has no effect without a certificate; give the servers --acme-directory, or create the Secret {}, and deploy again",
+            manifests::tls_secret(name)
+        ));
+    }
+    if let Some(service) = gateway::auth_service(args, &target.namespace)
+        && target.get("Service", &service).await?.is_null()
+    {
+        warnings.push(format!(
+            "every request gets 500 until the Service {service} of gateway.auth-url exists"
+        ));
+    }
+    let choices = Choices {
+        gateway: gateway::annotations(args, https != Https::Off, &existing.ingress),
+        draining_paths,
+        lists_events: events.is_some(),
+        replicas: args.replicas.or(current).unwrap_or(1).max(1),
+        node_port: args.node_port.or(current_port),
+        https,
+        data: data_annotations(target, plan, existing.workload(), warnings).await?,
+        scope: bucket_scope(target, args, plan, existing.workload(), warnings).await?,
+    };
+    let objects = manifests::render(plan, args, &choices)?;
+    let mut validated = Value::Null;
+    for mut object in objects.iter().cloned() {
+        if existing.obsolete.contains(&text(&object["kind"])) {
+            object["metadata"]["name"] = format!("{name:.55}-dry-run").into();
+        }
+        validated = write(target, args, &object, true).await?;
+    }
+    if let Some(port) = args.node_port.filter(|port| Some(*port) != current_port) {
+        url::ensure_free(target, port.into()).await?;
+    }
+    // The tag moves last. Until then the registry protects the image from pruning, which a tag would not do if
+    // another deployment of the same name moved it.
+    let images = ImageClient::new(target.client.clone());
+    let tag = format!("{}:deploy", plan.repository);
+    images.push_untagged(&tag, source.package()).await?;
+    migrate::run(
+        (target, args.context()),
+        &plan.data.migrations,
+        migrated,
+        warnings,
+    )
+    .await?;
+    if let Some(events) = &events {
+        events.begin(target, plan, &existing.deployment).await?;
+    }
+    for kind in &existing.obsolete {
+        target.delete(kind, name).await?;
+    }
+    for object in &objects {
+        let written = write(target, args, object, false).await?;
+        if object["spec"]["type"] == "NodePort" && choices.node_port.is_none() {
+            url::avoid_conflict(target, written).await?;
+        }
+    }
+    let mut removed = removals::of_workload(existing.workload(), &validated);
+    let ingress = objects.iter().find(|object| object["kind"] == "Ingress");
+    let ingress = ingress.unwrap_or(&Value::Null);
+    removed.extend(removals::of_ingress(&existing.ingress, ingress));
+    let has_node_port = gateway::has_node_port(args, &choices.gateway);
+    removed.extend(
+        current_port
+            .filter(|_| !has_node_port)
+            .map(|port| format!("node port {port}")),
+    );
+    warnings.extend(removed.iter().map(|what| format!("removed the {what}")));
+    images.push_tag(&tag, source.package()).await?;
+    Ok(Applied {
+        replicas: choices.replicas,
+        removed,
+        events,
+        previous: existing.deployment,
+    })
+}
+
+/// Creates or updates an object, and returns the result.
+async fn write(
+    target: &Target,
+    args: &DeployArgs,
+    object: &Value,
+    dry_run: bool,
+) -> anyhow::Result<Value> {
+    let live = match text(&object["kind"]) {
+        "Secret" | "Job" => Value::Null,
+        kind => target.get(kind, text(&object["metadata"]["name"])).await?,
+    };
+    if live.is_null() {
+        return target.apply(object, dry_run).await;
+    }
+    let patch = reset::patch(object, &live, args.project.is_some());
+    target.merge(&patch, dry_run).await
+}
+
+async fn check_references(target: &Target, args: &DeployArgs, plan: &Plan) -> anyhow::Result<()> {
+    for (claim, path) in &args.volume {
+        let found = target.get("PersistentVolumeClaim", claim).await?;
+        ensure!(
+            !found.is_null(),
+            "volume {path}: PersistentVolumeClaim {claim} does not exist"
+        );
+    }
+    if let Some(secret) = gateway::password_secret(args) {
+        let (found, namespace) = (target.get("Secret", secret).await?, &target.namespace);
+        let has = |key: &str| found["data"][key].is_string();
+        ensure!(
+            has("auth") || (has("username") && has("password")),
+            "gateway.password-secret needs the keys username and password of the Secret {secret}; store each with `euston secret set {secret} KEY -n {namespace}`"
+        );
+    }
+    for (name, setting) in &plan.env {
+        if let Setting::Reference { secret, key } = setting {
+            let namespace = &target.namespace;
+            ensure!(
+                target.get("Secret", secret).await?["data"][key].is_string(),
+                "{name} needs the key {key} of the Secret {secret}; store it with `euston secret set {secret} {key} -n {namespace}`"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// The pods' annotations for replicated data; none if the cluster cannot replicate yet.
+pub(super) async fn data_annotations(
+    target: &Target,
+    plan: &Plan,
+    previous: &Value,
+    warnings: &mut Vec<String>,
+) -> anyhow::Result<BTreeMap<String, String>> {
+    let before = &previous["spec"]["template"]["metadata"]["annotations"];
+    if plan.data.is_replicated() && !before[APPLICATION_ANNOTATION].is_string() {
+        let why = why_disabled(&target.client).await;
+        if let Some(why) = why.context("cannot find out whether the cluster replicates data")? {
+            warnings.push(plan.data.fall_back(&why)?);
+            return Ok(BTreeMap::new());
+        }
+    }
+    Ok(plan.data.annotations.clone())
+}
+
+/// `previous` is the existing workload, or null.
+async fn bucket_scope(
+    target: &Target,
+    args: &DeployArgs,
+    plan: &Plan,
+    previous: &Value,
+    warnings: &mut Vec<String>,
+) -> anyhow::Result<BucketScope> {
+    let before = buckets::scope_of(previous);
+    let scope = args.bucket_scope.unwrap_or(before);
+    if scope != before
+        && scope == BucketScope::Application
+        && let Some(why) = why_disabled(&target.client).await?
+    {
+        bail!("--bucket-scope application needs every server and node upgraded: {why}");
+    }
+    if scope != before && !previous.is_null() {
+        warnings.push(format!(
+            "{} now uses other buckets; its keys stay in the previous ones",
+            plan.name
+        ));
+    }
+    let added = buckets::added(plan, previous);
+    if args.bucket_scope.is_none() && scope == BucketScope::Namespace && !added.is_empty() {
+        // The warning is optional, and a user may lack the right to list.
+        let deployments = target.list("Deployment", "").await.unwrap_or_default();
+        warnings.extend(buckets::sharing(&plan.name, &added, &deployments));
+    }
+    Ok(scope)
+}
+
+fn current_replicas(deployment: &Value) -> Option<i32> {
+    match number(&deployment["spec"]["replicas"]) {
+        0 => text(&deployment["metadata"]["annotations"][REPLICAS_AWAKE])
+            .parse()
+            .ok(),
+        replicas => replicas.try_into().ok(),
+    }
+}

@@ -1,0 +1,166 @@
+//! Reads and checks everything that a deployment needs from this machine.
+
+use std::fs::File;
+use std::path::PathBuf;
+
+use anyhow::{Context, anyhow, ensure};
+use euston_interfaces::Export;
+use euston_machine::text_file;
+use euston_project::values::{DEFAULT_LABEL, Sql};
+use euston_sandbox::{ImageInfo, inspect};
+
+use super::args::DeployArgs;
+use super::data::{Script, Work};
+use super::plan::{Guest, Inputs, Plan};
+use super::variables;
+use crate::common::output;
+use crate::developer::db::client::read_script;
+use crate::developer::db::migrations::Folder;
+use crate::developer::image::Source;
+
+/// Guests of this size contain an interpreter, whose memory is expensive to set up for each request.
+const LARGE_BYTES: u64 = 4 << 20;
+/// How much of a statement identifies it in an error.
+const ORIGIN_CHARS_MAX: usize = 60;
+
+pub(super) struct Artifact {
+    pub(super) source: Source,
+    pub(super) plan: Plan,
+    /// The files and directories that were read.
+    pub(super) inputs: Vec<PathBuf>,
+    suggests_reuse: bool,
+}
+
+impl Artifact {
+    pub(super) async fn load(args: &DeployArgs) -> anyhow::Result<Self> {
+        let private = args.env_file.iter().chain(&args.runtime_config_file);
+        let private = private.cloned().collect();
+        let source = Source::load_with(&args.path, args.project.as_ref(), private).await;
+        let source = source.map_err(|error| {
+            // A project's errors already start with the path.
+            if error.is::<euston_spin::Error>() {
+                return error;
+            }
+            error.context(format!("cannot deploy {}", args.path.display()))
+        })?;
+        let source = source.auto_pruned();
+        let problems = source.problems();
+        ensure!(
+            problems.is_empty(),
+            "cannot deploy {}: {}",
+            args.path.display(),
+            problems.join("\n")
+        );
+        let config = args.runtime_config_file.as_deref().map(text_file::read);
+        let exports = source.info.as_ref().map_or(&[][..], |info| &info.exports);
+        let (guest, mut inputs) = match &source.project {
+            Some(project) => (Guest::Spin(&project.app), project.inputs.clone()),
+            None if source.is_only_site => (Guest::Site, Vec::new()),
+            None if Export::HTTP.is_in(exports) => (Guest::HttpHandler, vec![args.path.clone()]),
+            None if Export::MESSAGING.is_in(exports) && !Export::COMMAND.is_in(exports) => {
+                (Guest::MessageHandler, vec![args.path.clone()])
+            }
+            None => (Guest::Command, vec![args.path.clone()]),
+        };
+        inputs.extend(source.inputs.iter().cloned());
+        inputs.extend(args.runtime_config_file.clone());
+        let scripts = scripts(args, &mut inputs)?;
+        let app = source.project.as_ref().map(|project| &project.app);
+        let (env, env_warnings) = variables::load(args, app, &mut inputs)?;
+        let unused = app.map(|app| variables::unused(app, &args.path, &env));
+        let unused = unused.unwrap_or_default();
+        let read = Inputs {
+            env,
+            config: config.transpose()?,
+            scripts,
+        };
+        let digest = source.package().digest().to_string();
+        let mut plan = match Plan::new(args, (guest, &source.imports()), &digest, read) {
+            Ok(plan) => plan,
+            // They may explain a missing variable.
+            Err(error) if !unused.is_empty() => {
+                return Err(anyhow!(
+                    "{}\n{}",
+                    output::sentence(&error),
+                    unused.join("\n")
+                ));
+            }
+            Err(error) => return Err(error),
+        };
+        plan.warnings.extend(env_warnings);
+        plan.warnings.extend(unused);
+        Ok(Self {
+            suggests_reuse: args.sandbox_requests.is_none() && has_large_p2_handler(&source),
+            source,
+            plan,
+            inputs,
+        })
+    }
+
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        self.source
+            .warnings()
+            .into_iter()
+            .chain(self.plan.warnings.clone())
+    }
+
+    pub(super) fn print_warnings(&self) {
+        output::warnings(&Vec::from_iter(self.warnings()));
+        if self.suggests_reuse {
+            eprintln!(
+                "hint: this large guest gets a new sandbox for each request. If requests may share memory, \
+                 --sandbox-requests 128 makes it several times as fast, unless it is JavaScript that \
+                 listens for fetch events"
+            );
+        }
+    }
+}
+
+/// Adds their files and directories to `inputs`.
+fn scripts(args: &DeployArgs, inputs: &mut Vec<PathBuf>) -> anyhow::Result<Vec<Script>> {
+    let mut scripts = Vec::new();
+    if let Some(project) = &args.project {
+        for (label, dir) in project.file.migrations.clone() {
+            let folder = Folder::read(&project.directory.join(dir))?;
+            inputs.extend(folder.inputs.clone());
+            scripts.push(Script {
+                label,
+                work: Work::Once(folder),
+            });
+        }
+    }
+    for sql in &args.sqlite {
+        let (label, origin, sql) = match sql {
+            Sql::Statement(sql) => {
+                let start = String::from_iter(sql.chars().take(ORIGIN_CHARS_MAX));
+                (DEFAULT_LABEL, format!("--sqlite {start:?}"), sql.clone())
+            }
+            Sql::File { path, label } => {
+                inputs.push(path.clone());
+                let sql = File::open(path).map_err(Into::into).and_then(read_script);
+                let sql =
+                    sql.with_context(|| format!("--sqlite: cannot read {}", path.display()))?;
+                (label.as_str(), format!("--sqlite @{}", path.display()), sql)
+            }
+        };
+        scripts.push(Script {
+            label: label.to_owned(),
+            work: Work::Always { origin, sql },
+        });
+    }
+    Ok(scripts)
+}
+
+fn has_large_p2_handler(source: &Source) -> bool {
+    let is_large_p2 = |info: &ImageInfo| {
+        let is_p2 = |name: &String| name.starts_with("wasi:http/incoming-handler@");
+        info.size_bytes >= LARGE_BYTES && info.exports.iter().any(is_p2)
+    };
+    let Some(project) = &source.project else {
+        return source.info.as_ref().is_some_and(is_large_p2);
+    };
+    let components = project.app.components.iter();
+    components
+        .filter_map(|component| inspect(&project.content(&component.source)?).ok())
+        .any(|info| is_large_p2(&info))
+}

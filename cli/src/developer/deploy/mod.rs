@@ -1,0 +1,123 @@
+//! `euston deploy`: from a project or a built guest to a URL. See docs/guides/deploy.md.
+//!
+//! - `settings` completes the flags from `euston.toml`, `build` runs the build, and `artifact` reads its result.
+//! - `plan` and `manifests` decide what to run, and `reset` how an existing workload changes. `events` has its Triggers and PingSources,
+//!   and `gateway` the settings of its Ingress.
+//! - `rollout` runs `apply` and `wait`, and then verifies the addresses with `url` and `domains`.
+
+mod apply;
+mod args;
+mod artifact;
+mod buckets;
+mod build;
+mod changes;
+mod data;
+mod domains;
+pub(crate) mod event_warnings;
+pub(crate) mod events;
+mod gateway;
+pub(crate) mod json;
+mod logs;
+mod manifests;
+mod migrate;
+mod plan;
+mod probe;
+pub(crate) mod progress;
+mod removals;
+mod replace;
+mod reset;
+mod rollout;
+mod settings;
+mod target;
+pub(crate) mod upload;
+pub(crate) mod url;
+mod variables;
+mod wait;
+mod watch;
+
+use anyhow::bail;
+use serde_json::{Value, json};
+
+pub(crate) use self::args::DeployArgs;
+use self::artifact::Artifact;
+use self::data::Migrations;
+pub(crate) use self::reset::RESTARTS;
+pub(crate) use self::target::Target;
+use crate::common::cluster::{self, Connection};
+use crate::common::global::Global;
+use crate::common::output::{self, Format};
+use crate::common::signals::Signals;
+
+/// Runs the command.
+///
+/// # Errors
+/// If the build fails, the guest cannot run, the cluster rejects the workload, or its pods do not start.
+pub(crate) async fn run(flags: &DeployArgs, global: &Global) -> anyhow::Result<()> {
+    let args = flags.with_project()?;
+    if args.watch {
+        let connection = connect(&args, global).await?;
+        let mut signals = Signals::new()?;
+        return tokio::select! {
+            result = Box::pin(watch::run(flags, &args, global, connection)) => result,
+            () = signals.next() => Ok(()),
+        };
+    }
+    let Some(build) = build::of(&args)? else {
+        return Box::pin(once(&args, global)).await;
+    };
+    if !args.dry_run {
+        // A missing cluster is reported before a long build.
+        cluster::open(global, args.context()).await?;
+    }
+    // Dropping the build ends its processes.
+    let mut signals = Signals::new()?;
+    let work = async {
+        build.run().await?;
+        once(&args, global).await
+    };
+    tokio::select! {
+        result = Box::pin(work) => result,
+        () = signals.next() => bail!("interrupted"),
+    }
+}
+
+async fn once(args: &DeployArgs, global: &Global) -> anyhow::Result<()> {
+    let artifact = Artifact::load(args).await?;
+    let Artifact { source, plan, .. } = &artifact;
+    artifact.print_warnings();
+    if args.dry_run {
+        if !plan.data.migrations.is_empty() {
+            eprintln!(
+                "warning: the manifests do not include the SQL of stores.migrations and stores.sqlite"
+            );
+        }
+        if plan.events.is_some() && args.namespace.is_none() {
+            eprintln!("warning: K_SINK assumes the namespace default; use --namespace");
+        }
+        return print(&manifests::plain(plan, args)?, global.output);
+    }
+    let target = Target::new(connect(args, global).await?, args.namespace.as_deref());
+    let migrated = &mut Migrations::new();
+    let deployed = Box::pin(rollout::run(&target, args, source, plan, migrated)).await?;
+    deployed.print(&target, global.output)
+}
+
+/// Names the cluster before anything is changed in it.
+async fn connect(args: &DeployArgs, global: &Global) -> anyhow::Result<Connection> {
+    let connection = cluster::open(global, args.context()).await?;
+    if global.output == Format::Text {
+        eprintln!("Deploying to {connection}");
+    }
+    if let Some(note) = &connection.passed_over {
+        eprintln!("warning: {note}");
+    }
+    Ok(connection)
+}
+
+fn print(objects: &[Value], format: Format) -> anyhow::Result<()> {
+    if format == Format::Json {
+        return output::json(&json!({"apiVersion": "v1", "kind": "List", "items": objects}));
+    }
+    let documents: Result<Vec<_>, _> = objects.iter().map(serde_saphyr::to_string).collect();
+    output::text(&documents?.join("---\n"))
+}

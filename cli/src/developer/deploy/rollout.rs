@@ -1,0 +1,156 @@
+//! One deployment, from the push to the verified URL.
+
+use std::time::Instant;
+
+use anyhow::bail;
+use indicatif::ProgressBar;
+use serde::Serialize;
+
+use super::args::DeployArgs;
+use super::data::Migrations;
+use super::json::text;
+use super::plan::Plan;
+use super::target::Target;
+use super::wait::Rollout;
+use super::{apply, domains, progress, url};
+use crate::common::output::{self, Format};
+use crate::developer::image::Source;
+
+/// The result, and the output of `-o json`.
+#[derive(Serialize)]
+pub(super) struct Deployed {
+    kind: &'static str,
+    name: String,
+    namespace: String,
+    /// The URL of the API server.
+    cluster: String,
+    context: String,
+    image: String,
+    replicas: i32,
+    url: Option<String>,
+    domains: Vec<String>,
+    removed: Vec<String>,
+    seconds: f64,
+    /// Set if the rollout check waits for the first traffic.
+    #[serde(rename = "rolloutCheck", skip_serializing_if = "Option::is_none")]
+    rollout_check: Option<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Deployed {
+    pub(super) fn print(&self, target: &Target, format: Format) -> anyhow::Result<()> {
+        output::warnings(&self.warnings);
+        if format == Format::Json {
+            return output::text(&format!("{}\n", serde_json::to_string(self)?));
+        }
+        let Self {
+            name,
+            namespace,
+            seconds,
+            ..
+        } = self;
+        let (kind, cluster) = (self.kind.to_lowercase(), &target.cluster);
+        for domain in self
+            .domains
+            .iter()
+            .filter(|one| Some(*one) != self.url.as_ref())
+        {
+            eprintln!("Domain: {domain}");
+        }
+        if let Some(message) = &self.rollout_check {
+            eprintln!("{message}");
+        }
+        eprintln!("Deployed {kind}/{name} to namespace {namespace} of {cluster} in {seconds:.2} s");
+        match &self.url {
+            Some(url) => output::text(&format!("{url}\n"))?,
+            None => eprintln!("It has no URL. Its output: euston app logs {name} -n {namespace}"),
+        }
+        Ok(())
+    }
+}
+
+/// `migrated` has the scripts that ran before, which are skipped. Those that succeed are added.
+pub(super) async fn run(
+    target: &Target,
+    args: &DeployArgs,
+    source: &Source,
+    plan: &Plan,
+    migrated: &mut Migrations,
+) -> anyhow::Result<Deployed> {
+    let started = Instant::now();
+    // Drawn only on a terminal, and not between log lines.
+    let spinner = if args.watch {
+        ProgressBar::hidden()
+    } else {
+        ProgressBar::new_spinner()
+    };
+    let mut warnings = Vec::new();
+    let work = async {
+        spinner.set_message(format!("pushing to {}", target.server));
+        let plan = apply::with_repository(target, args, plan).await;
+        let plan = &plan.in_namespace(&target.namespace);
+        let mut applied = apply::run(target, args, (source, plan), migrated, &mut warnings).await?;
+        let rollout = Rollout {
+            kind: plan.workload.kind(),
+            name: &plan.name,
+            image: plan.image.trim_start_matches(plan.repository.as_str()),
+            has_service: plan.workload.port().is_some(),
+            previous: &applied.previous,
+        };
+        let workload = rollout.wait(target, &spinner).await?;
+        warnings.extend(progress::why_unchecked(&workload));
+        if let Some(events) = &applied.events {
+            spinner.set_message("waiting for the subscriptions");
+            applied
+                .removed
+                .extend(events.finish(target, &workload, &mut warnings).await?);
+        }
+        spinner.set_message("verifying the URL");
+        let (url, domains) = urls(target, plan, &mut warnings).await?;
+        Ok(Deployed {
+            kind: plan.workload.kind(),
+            name: plan.name.clone(),
+            namespace: target.namespace.clone(),
+            cluster: target.server.clone(),
+            context: target.context.clone(),
+            image: plan.image.clone(),
+            replicas: applied.replicas,
+            url,
+            domains,
+            removed: applied.removed,
+            rollout_check: progress::awaited_check(&workload).map(str::to_owned),
+            seconds: started.elapsed().as_secs_f64(),
+            warnings: std::mem::take(&mut warnings),
+        })
+    };
+    let limit = args.timeout();
+    let result = tokio::time::timeout(limit, Box::pin(work)).await;
+    let state = spinner.message();
+    spinner.finish_and_clear();
+    // Left only after a failure, which does not undo a removal.
+    output::warnings(&warnings);
+    result.unwrap_or_else(|_| bail!("{} timed out after {limit:?}: {state}", plan.name))
+}
+
+/// The main URL, which is that of a working domain or else of the node port, and the URLs of all domains.
+async fn urls(
+    target: &Target,
+    plan: &Plan,
+    warnings: &mut Vec<String>,
+) -> anyhow::Result<(Option<String>, Vec<String>)> {
+    if plan.workload.port().is_none() {
+        return Ok((None, Vec::new()));
+    }
+    let service = target.get("Service", &plan.name).await?;
+    let uid = text(&service["metadata"]["uid"]);
+    let domains = domains::verify(target, plan, uid, warnings).await?;
+    if domains.verified.is_some() {
+        return Ok((domains.verified, domains.urls));
+    }
+    if url::node_port(&service) == 0 {
+        return Ok((domains.urls.first().cloned(), domains.urls));
+    }
+    let (url, warning) = url::find(target, plan, &service).await?;
+    warnings.extend(warning);
+    Ok((Some(url), domains.urls))
+}

@@ -1,0 +1,65 @@
+//! Deploys a file that the dashboard received.
+
+use anyhow::{Context, anyhow};
+use euston_builder::project::NAME_LABEL;
+use euston_dashboard::Upload;
+use serde_json::{Value, json};
+
+use super::args::DeployArgs;
+use super::artifact::Artifact;
+use super::data::Migrations;
+use super::target::Target;
+use super::{replace, rollout};
+use crate::common::cluster::Connection;
+use crate::common::output;
+
+/// Returns at least `kind`, `namespace`, `name` and `warnings`. An existing Deployment keeps its settings.
+///
+/// # Errors
+/// If a flag is invalid, or as [`super::run`].
+pub(crate) async fn run(
+    client: kube::Client,
+    server: String,
+    upload: Upload,
+) -> anyhow::Result<Value> {
+    let mut args = DeployArgs::parse_flags(upload.flags).map_err(|error| {
+        let text = error.to_string();
+        let line = text.lines().next().unwrap_or_default();
+        anyhow!("{}", line.trim_start_matches("error: "))
+    })?;
+    let dir = tempfile::tempdir().context("cannot store the upload")?;
+    let name = args.name.as_deref().context("a name is required")?;
+    args.path = dir.path().join(format!("{name}.wasm"));
+    let written = tokio::fs::write(&args.path, upload.wasm).await;
+    written.context("cannot store the upload")?;
+    let artifact = Artifact::load(&args).await.map_err(|error| {
+        // The temporary directory means nothing to the user.
+        let prefix = format!("{}/", dir.path().display());
+        anyhow!(output::sentence(&error).replace(&prefix, ""))
+    })?;
+    let target = Target::new(Connection::new(client, server), args.namespace.as_deref());
+    let (source, plan) = (&artifact.source, &artifact.plan);
+    let (name, limit) = (&plan.name, args.timeout());
+    let work = async {
+        let existing = target.get("Deployment", name).await?;
+        if existing["metadata"]["labels"][NAME_LABEL] == *name {
+            let warnings = replace::run(&target, &args, &artifact, &existing).await?;
+            return anyhow::Ok(Some(warnings));
+        }
+        Ok(None)
+    };
+    let replaced = tokio::time::timeout(limit, Box::pin(work)).await;
+    let replaced = replaced.map_err(|_| anyhow!("{name} timed out after {limit:?}"))??;
+    let (mut deployed, warnings) = match replaced {
+        Some(warnings) => {
+            let app = json!({"kind": "Deployment", "namespace": target.namespace, "name": name});
+            (app, warnings)
+        }
+        None => {
+            let result = rollout::run(&target, &args, source, plan, &mut Migrations::new()).await?;
+            (json!(result), result.warnings)
+        }
+    };
+    deployed["warnings"] = artifact.warnings().chain(warnings).collect();
+    Ok(deployed)
+}
