@@ -16,6 +16,7 @@ const DIRECTORY: &str = ".euston";
 
 /// What an adapter's build writes.
 pub struct Output {
+    /// The component.
     pub wasm: PathBuf,
     /// The guest's `/`.
     pub files: PathBuf,
@@ -24,6 +25,7 @@ pub struct Output {
 }
 
 impl Output {
+    /// `project` is its directory.
     pub fn of(project: &Path) -> Self {
         let build = project.join(DIRECTORY).join("build");
         Self {

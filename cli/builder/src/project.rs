@@ -10,7 +10,9 @@ use euston_spin::MANIFEST_FILE;
 
 use crate::adapter;
 
+/// The name of a project's settings.
 pub const FILE: &str = "euston.toml";
+/// A directory with this file is a site.
 pub const INDEX_PAGE: &str = "index.html";
 /// The label on everything that `euston deploy` creates. Its value is the workload's name.
 pub const NAME_LABEL: &str = euston_api::release::APPLICATION;
@@ -25,6 +27,7 @@ pub fn selector(name: &str) -> String {
 pub struct Project {
     /// Empty for the current directory, so that paths in messages stay short.
     pub directory: PathBuf,
+    /// Its settings.
     pub file: File,
     /// A `.wasm` file or a Spin manifest; without a guest, the directory of the site.
     pub source: PathBuf,
@@ -128,8 +131,11 @@ fn read_spin_manifest(path: &Path) -> anyhow::Result<SpinManifest> {
 
 /// What selects a project's application.
 pub struct Identity {
+    /// Of the workload.
     pub name: String,
+    /// If the project names one.
     pub namespace: Option<String>,
+    /// The kubeconfig context, if the project names one.
     pub context: Option<String>,
 }
 

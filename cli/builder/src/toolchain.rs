@@ -13,6 +13,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Debug, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Missing {
+    /// Its name, and the version that is needed.
     pub tool: &'static str,
     /// A shell command.
     pub install: &'static str,

@@ -23,6 +23,7 @@ use crate::tree::Tree;
 #[derive(Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Outcome {
+    /// The path of `euston.toml`.
     pub file: PathBuf,
     /// False if the file existed.
     pub created: bool,
