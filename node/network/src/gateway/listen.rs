@@ -11,7 +11,9 @@ use crate::body::holding;
 use crate::listeners::Listeners;
 use crate::message::HEAD_BYTES_MAX;
 use crate::podnet::PodNet;
-use crate::server::{ConnectionLimit, Slot, TimeoutStream, accept};
+use crate::server::{
+    CONNECTION_WINDOW_BYTES, ConnectionLimit, STREAM_WINDOW_BYTES, Slot, TimeoutStream, accept,
+};
 use euston_gateway::model::Socket;
 use euston_tls::ResponseBody;
 use futures::future::Abortable;
@@ -333,6 +335,8 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, connect
         .http2()
         .timer(TokioTimer::new())
         .max_header_list_size(HEAD_BYTES_MAX)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(STREAMS_MAX)
         .max_pending_accept_reset_streams(RESETS_MAX)
         .keep_alive_interval(HEAD_MAX);

@@ -31,6 +31,9 @@ use tokio_util::sync::CancellationToken;
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(75);
 /// Requests of one HTTP/2 connection at a time; more wait in the client.
 const STREAMS_PER_CONNECTION_MAX: u32 = 1000;
+/// The unread bytes of one HTTP/2 upload. They count against the connection's window, which other applications' requests need too.
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 256 << 10;
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 16 * STREAM_WINDOW_BYTES;
 
 static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
@@ -58,6 +61,8 @@ pub(crate) async fn serve<S>(
         .http2()
         .timer(TokioTimer::new())
         .max_header_list_size(HEAD_BYTES_MAX)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
         .keep_alive_interval(HEADER_READ_TIMEOUT);
     let service = service_fn(move |request: Request<Incoming>| {
@@ -154,6 +159,40 @@ mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::time::{Instant, sleep, timeout};
+
+    #[tokio::test(start_paused = true)]
+    async fn unread_uploads_do_not_hold_up_another_on_their_connection() {
+        let service = service_fn(|request: Request<Incoming>| async move {
+            if request.uri().path() == "/unread" {
+                std::future::pending::<()>().await;
+            }
+            request.into_body().collect().await.unwrap();
+            Ok(Response::new(empty()))
+        });
+        let (client, io) = tokio::io::duplex(1 << 16);
+        tokio::spawn(serve(
+            io,
+            service,
+            false,
+            CancellationToken::new(),
+            Duration::ZERO,
+        ));
+        let handshake =
+            hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(client));
+        let (mut sender, connection) = handshake.await.unwrap();
+        tokio::spawn(connection);
+        let mut post = |url| {
+            sender.send_request(
+                Request::post(url)
+                    .body(crate::body::full(vec![0; 2 << 20]))
+                    .unwrap(),
+            )
+        };
+        let _unread = Vec::from_iter((0..15).map(|_| post("http://a.example/unread")));
+        sleep(Duration::from_secs(1)).await;
+        let response = timeout(Duration::from_secs(10), post("http://b.example/")).await;
+        assert_eq!(response.unwrap().unwrap().status(), 200);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn each_request_head_has_its_own_timeout() {
