@@ -2,6 +2,7 @@
 //! scales to zero.
 
 mod gateway_api;
+mod protections;
 mod teams;
 
 use std::net::SocketAddr;

@@ -1,17 +1,23 @@
 //! The fields of API objects that the rules read. One type serves most kinds, and skips everything else in them.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use euston_api::ingress;
 use euston_apiserver::ApiServer;
+use euston_gateway::annotations::{self, Defaults};
+use euston_gateway::api::{GROUP, Gateway, GatewayClass, Objects as _, ReferenceGrant, resolve};
+use euston_gateway::model::Kind;
+use euston_gateway::passwords::Passwords;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::PersistentVolume;
-use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
+use k8s_openapi::api::core::v1::{PersistentVolume, Secret};
+use k8s_openapi::api::networking::v1::Ingress;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::certificates::{Cache, Parsed};
 use crate::report::Subject;
+use crate::routing::Routing;
 
 pub(crate) const CLAIM: &str = "PersistentVolumeClaim";
 /// The kinds whose pods should keep running.
@@ -44,7 +50,7 @@ pub(crate) struct Objects {
     pub(crate) by_kind: HashMap<&'static str, Vec<Object>>,
     /// Those that the built-in gateway serves.
     pub(crate) ingresses: Vec<Ingress>,
-    pub(crate) classes: Vec<IngressClass>,
+    pub(crate) routing: Routing,
     pub(crate) volumes: Vec<PersistentVolume>,
     /// The Secrets of `ingresses` that exist.
     pub(crate) certificates: HashMap<Subject, Parsed>,
@@ -62,12 +68,48 @@ pub(crate) fn list<T: DeserializeOwned>(api: &ApiServer, group: &str, resource: 
         .collect()
 }
 
+fn routing(api: &ApiServer) -> Routing {
+    let namespaces = list::<Object>(api, "", "namespaces").into_iter();
+    let mut all = Routing {
+        classes: list(api, INGRESS.1, "ingressclasses"),
+        http: list(api, GROUP, "httproutes"),
+        grpc: list(api, GROUP, "grpcroutes"),
+        labels: namespaces
+            .map(|one| (one.metadata.name, one.metadata.labels))
+            .collect(),
+        ..Routing::default()
+    };
+    for grant in list::<ReferenceGrant>(api, GROUP, "referencegrants") {
+        let namespace = grant.metadata.namespace.clone().unwrap_or_default();
+        all.grants
+            .entry(namespace)
+            .or_default()
+            .push(Arc::new(grant));
+    }
+    let classes: Vec<GatewayClass> = list(api, GROUP, "gatewayclasses");
+    for gateway in list::<Gateway>(api, GROUP, "gateways") {
+        let class = classes
+            .iter()
+            .find(|one| one.metadata.name.as_ref() == Some(&gateway.spec.gateway_class_name));
+        if let Some(resolved) =
+            class.and_then(|class| resolve(&gateway, class, |there| all.grants(there)))
+        {
+            let of = &resolved.precedence;
+            all.gateways.insert(
+                Subject::new(&of.namespace, "Gateway", &of.name),
+                Arc::new(resolved),
+            );
+        }
+    }
+    all
+}
+
 impl Objects {
     /// Blocks for a time that grows with the number of objects.
     pub(crate) fn read(api: &ApiServer, certificates: &mut Cache) -> Self {
         let mut all = Self {
             ingresses: list(api, INGRESS.1, INGRESS.2),
-            classes: list(api, INGRESS.1, "ingressclasses"),
+            routing: routing(api),
             volumes: list(api, "", "persistentvolumes"),
             ..Self::default()
         };
@@ -76,14 +118,40 @@ impl Objects {
             objects.retain(|one| one.metadata.deletion_timestamp.is_none());
             all.by_kind.insert(kind, objects);
         }
-        all.classes.retain(ingress::is_ours);
-        all.ingresses.retain(|one| {
-            (all.classes.iter())
-                .any(|class| class.metadata.name.as_deref() == ingress::class_of(one))
-        });
+        (all.ingresses, all.routing.other_ingresses) = std::mem::take(&mut all.ingresses)
+            .into_iter()
+            .partition(|one| {
+                let mut ours = all
+                    .routing
+                    .classes
+                    .iter()
+                    .filter(|class| ingress::is_ours(class));
+                ours.any(|class| class.metadata.name.as_deref() == ingress::class_of(one))
+            });
         let secrets = api.cached("", "secrets");
         for one in &all.ingresses {
             let namespace = one.metadata.namespace.as_deref().unwrap_or_default();
+            if let Some(auth) = annotations::read(Kind::Ingress, &one.metadata, Defaults::Euston)
+                .policy
+                .basic_auth
+                && let Some(Ok(secret)) = secrets
+                    .get(namespace, &auth.secret)
+                    .map(|json| euston_json::from_slice::<Secret>(&json))
+            {
+                let entries = secret
+                    .data
+                    .iter()
+                    .flatten()
+                    .map(|(key, value)| (&**key, &*value.0));
+                let subject = Subject::new(
+                    namespace,
+                    INGRESS.0,
+                    one.metadata.name.as_deref().unwrap_or_default(),
+                );
+                all.routing
+                    .passwords
+                    .insert(subject, Passwords::read(entries, auth.is_map).problem());
+            }
             for name in ingress::secrets_of(one) {
                 if let Some(secret) = secrets.get(namespace, name) {
                     let subject = Subject::new(namespace, "Secret", name);

@@ -75,7 +75,9 @@ pub mod internal {
     pub use crate::event::{
         DELIVERY_WAIT_MAX, EVENT_OPTIONS, EVENT_WAIT_MAX, EventDelivery, EventOutcome, EventRole,
     };
-    pub use crate::gateway::{AccessLog, ExactPaths, PasswordSlot, RouteKey, Sockets};
+    pub use crate::gateway::{
+        AccessLog, ExactPaths, PasswordSlot, RouteKey, Sockets, update_routes,
+    };
     pub use crate::table::{CallClass, FIRST_CALLS, FirstCalls};
 }
 

@@ -8,10 +8,10 @@ use super::*;
 use crate::cluster::{binary, free_port};
 use crate::kubectl::session::Session;
 
-const API: &str = "gateway.networking.k8s.io/v1";
+pub(super) const API: &str = "gateway.networking.k8s.io/v1";
 
 /// `line` is `apply` with its flags.
-fn run(session: &Session, line: &str, objects: Value) {
+pub(super) fn run(session: &Session, line: &str, objects: Value) {
     let documents = objects.as_array().unwrap().iter().map(Value::to_string);
     session.expect(
         &format!("{line} -f -"),
@@ -21,7 +21,7 @@ fn run(session: &Session, line: &str, objects: Value) {
 }
 
 /// Waits until kubectl's output contains the text.
-async fn shows(session: &Session, line: &str, text: &str) {
+pub(super) async fn shows(session: &Session, line: &str, text: &str) {
     until(text, || async {
         let output = session.run(line);
         output.contains(text).then_some(()).ok_or(output)
@@ -33,14 +33,14 @@ fn secret(namespace: &str, chain: &str, key: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"namespace": namespace, "name": "tls"}, "stringData": {"tls.crt": chain, "tls.key": key}})
 }
 
-fn route(name: &str, service: &str) -> Value {
+pub(super) fn route(name: &str, service: &str) -> Value {
     json!({"apiVersion": API, "kind": "HTTPRoute", "metadata": {"name": name}, "spec": {
         "parentRefs": [{"name": "public"}], "hostnames": [SHOP],
         "rules": [{"matches": [{"path": {"value": format!("/{name}")}}], "backendRefs": [{"name": service, "port": 80}]}],
     }})
 }
 
-async fn start_hello(session: &Session) {
+pub(super) async fn start_hello(session: &Session) {
     session.cluster.push_guests(&["hello"]);
     session.prints(
         "create deployment hello --image hello:v1 --port 80",

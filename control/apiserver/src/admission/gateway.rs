@@ -1,22 +1,23 @@
 //! Refuses Ingresses that the nodes' gateway would not serve as written, and malformed settings of the gateway. Warns of the
 //! objects that an Ingress names in vain.
 
+mod cached;
+mod protections;
+
 use euston_api::field::{ErrorList, Path};
 use euston_api::gateway::{RESERVED_HOSTS, Reservations, claimed_hosts};
 use euston_api::ingress::{CONTROLLER, class_of, is_ours};
-use euston_gateway::ingress::{References, problems, unmatchable_paths};
+use euston_gateway::ingress::problems;
 use euston_gateway::{annotations, api, class};
 use euston_model::error::Result;
 use euston_model::kind::Part;
 use euston_model::object::AnyObject;
-use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
-use std::sync::Arc;
 
 use super::plugin::{Lookup, Plugin, Request};
 use crate::resources::metadata::refuse;
 use crate::resources::table::Table;
-use crate::storage::ObjectKey;
+use cached::Cached;
 
 /// Only new violations are refused, so that a stored object can still be changed and deleted. Nodes enforce the same rules.
 pub struct GatewayRules {
@@ -29,6 +30,7 @@ impl Plugin for GatewayRules {
         let names = &request.resource.kind.names;
         if let ("networking.k8s.io", "Ingress") | (api::GROUP, "HTTPRoute" | "GRPCRoute") =
             (&*names.group, &*names.kind)
+            && !request.is_from_controller()
         {
             validate_annotations(request, object, annotations::check)?;
         }
@@ -39,13 +41,6 @@ impl Plugin for GatewayRules {
             return Ok(());
         };
         let old = request.old.and_then(|old| self.served(old));
-        let stored = old.map(unmatchable_paths).unwrap_or_default();
-        if let Some(pattern) = unmatchable_paths(ingress).difference(&stored).next() {
-            let why = format!(
-                "it restricts access to the pattern {pattern:?}, which the gateway cannot match; list the paths as prefixes"
-            );
-            return Err(request.forbidden(object, &why));
-        }
         let reservations = Reservations::of(self.classes.all().iter().map(|class| &**class));
         let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
         let stored = old.map(claimed_hosts).unwrap_or_default();
@@ -103,7 +98,13 @@ fn validate_class(request: &Request<'_>, object: &IngressClass) -> Result<()> {
                 "{entry:?} must be HOST=NAMESPACE, such as *.example.org=shop"
             ));
         }
-        if [RESERVED_HOSTS, class::DEFAULTS, class::TRUSTED_PROXIES].contains(&key)
+        if [
+            RESERVED_HOSTS,
+            class::DEFAULTS,
+            class::TRUSTED_PROXIES,
+            class::ISOLATE_TEAMS,
+        ]
+        .contains(&key)
             && !is_ours(object)
         {
             return Err(format!(
@@ -112,32 +113,6 @@ fn validate_class(request: &Request<'_>, object: &IngressClass) -> Result<()> {
         }
         class::check(key, value)
     })
-}
-
-struct Cached<'a>(&'a Table);
-
-impl References for Cached<'_> {
-    fn class(&self, name: &str) -> Option<Arc<IngressClass>> {
-        Lookup::new(
-            self.0
-                .find("networking.k8s.io", "v1", "ingressclasses")?
-                .cache,
-        )
-        .get(name)
-    }
-
-    fn service(&self, namespace: &str, name: &str) -> Option<Arc<Service>> {
-        Lookup::new(self.0.find("", "v1", "services")?.cache).get_in(namespace, name)
-    }
-
-    fn has_secret(&self, namespace: &str, name: &str) -> bool {
-        let secrets = self.0.find("", "v1", "secrets");
-        secrets.is_some_and(|row| {
-            row.cache
-                .get(&ObjectKey::new(Some(namespace), name))
-                .is_some()
-        })
-    }
 }
 
 /// What keeps an Ingress from working now; nothing for another kind.

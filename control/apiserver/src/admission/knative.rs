@@ -18,9 +18,6 @@ use super::plugin::{Lookup, Request};
 use crate::resources::metadata::refuse;
 use crate::storage::ResourceCache;
 
-/// The controllers derive their objects from ones that were admitted, possibly by an older version or under other settings.
-const CONTROLLERS: &str = "system:kube-controller-manager";
-
 /// Knative's part of the admission chain.
 pub struct Knative {
     /// Not an admission input: as with Knative's webhook, a request may still see the previous settings.
@@ -216,11 +213,7 @@ fn eventing_kind(request: &Request<'_>) -> Option<eventing::Kind> {
 }
 
 fn is_users_write(request: &Request<'_>) -> bool {
-    request.part == Part::Main
-        && request
-            .resource
-            .by
-            .is_some_and(|user| user.name != CONTROLLERS)
+    request.part == Part::Main && request.resource.by.is_some() && !request.is_from_controller()
 }
 
 fn to_value(object: &dyn AnyObject) -> Result<Value> {

@@ -13,6 +13,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use crate::resources::Resource;
 use crate::storage::{Entry, ObjectKey, ResourceCache};
 
+const CONTROLLERS: &str = "system:kube-controller-manager";
+
 /// A write under admission.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
@@ -46,6 +48,13 @@ impl<'a> Request<'a> {
     /// Whether the request creates the object.
     pub(super) fn creates(&self) -> bool {
         self.old.is_none()
+    }
+
+    /// The controllers derive their objects from ones that were admitted, possibly by an older version or under other settings.
+    pub(super) fn is_from_controller(&self) -> bool {
+        self.resource
+            .by
+            .is_some_and(|user| user.name == CONTROLLERS)
     }
 
     /// 403 for `object`, for the reason `why`.

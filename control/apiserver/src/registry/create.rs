@@ -152,6 +152,7 @@ impl Registry {
         warnings.extend(self.admission.validate_workload(&ask).await?);
         warnings.extend(self.admission.validate_dynamic(&ask).await?);
         warnings.extend(rules.warnings(object.as_ref()));
+        warnings.extend(request.review_protections(self.table(), object.as_ref())?);
         warnings.extend(admission::ingress_warnings(self.table(), object.as_ref()));
         // Without the addresses that the server allocated, which need no warning.
         let json = resource.encode(bare.as_ref().unwrap_or(&object))?;

@@ -233,6 +233,7 @@ impl Registry {
         warnings.extend(resource.kind.rules.warnings(new.as_ref()));
         let lean = resource.encode(&new)?;
         if !matches!(part, Part::Status | Part::Computed) {
+            warnings.extend(request.review_protections(self.table(), new.as_ref())?);
             warnings.extend(admission::ingress_warnings(self.table(), new.as_ref()));
             let namespace = new.meta().namespace.as_deref();
             warnings.extend(no_effect::warnings(

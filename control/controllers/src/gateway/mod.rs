@@ -214,7 +214,7 @@ impl Controller {
         if let Some(problem) = route.services.iter().find_map(problem) {
             return Ok(Some(Refusal::new("BackendNotFound", problem.sentence())));
         }
-        let origin = &route.set.origin;
+        let origin = &route.rules.set.origin;
         let Some(auth) = &origin.policy.basic_auth else {
             return Ok(None);
         };

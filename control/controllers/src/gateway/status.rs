@@ -267,7 +267,7 @@ pub(super) struct RouteFacts<'a> {
 impl RouteFacts<'_> {
     /// Why a parent serves nothing of the route, or else what it leaves out.
     fn acceptance(&self, parent: &Parent<'_>) -> Result<Vec<String>, Refusal> {
-        let (route, origin) = (self.translation, &self.translation.set.origin);
+        let (route, origin) = (self.translation, &self.translation.rules.set.origin);
         let attachments = parent.attachments.as_ref().map_err(Refusal::clone)?;
         let refusals: Option<Vec<_>> = attachments
             .iter()

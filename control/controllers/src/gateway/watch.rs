@@ -10,6 +10,7 @@ use euston_gateway::annotations::{self, Defaults};
 use euston_gateway::api::{
     self, Gateway, GatewayClass, GrpcRoute, HttpRoute, Objects, ReferenceGrant, Resolved, Route,
 };
+use euston_gateway::class;
 use euston_gateway::policy::Policy;
 use k8s_openapi::api::networking::v1::IngressClass;
 use kube::Resource;
@@ -196,9 +197,11 @@ impl Watches {
             |class| class.metadata.annotations.clone(),
             |all, _| all.everything(),
         );
-        self.on(&self.gateways.all, spec, |all, gateway| {
-            all.those_naming("Gateway", gateway)
-        });
+        self.on(
+            &self.gateways.all,
+            |one| (spec(one), one.metadata.annotations.clone()),
+            |all, gateway| all.those_naming("Gateway", gateway),
+        );
         self.on(&self.http.all, spec, Self::parents_of);
         self.on(&self.grpc.all, spec, Self::parents_of);
         self.on(
@@ -297,6 +300,10 @@ impl Objects for View<'_> {
 
     fn grants(&self, namespace: &str) -> Vec<Arc<ReferenceGrant>> {
         self.0.grants.list_namespace(namespace)
+    }
+
+    fn is_isolated(&self) -> bool {
+        class::isolates_teams(self.0.ingress_classes.list().iter().map(|one| &**one))
     }
 
     fn labels(&self, namespace: &str) -> BTreeMap<String, String> {

@@ -7,7 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use euston_api::ingress::CLASS;
+use euston_api::owners::controller_of;
 use euston_client::{Api, Informer, Next, ObjectKey, Selection, WorkQueue};
+use euston_gateway::placement::inherited;
+use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::{Ingress, IngressSpec, IngressTLS};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::{ClusterResourceScope, Metadata, Resource};
@@ -15,10 +18,11 @@ use serde::{Deserialize, Serialize};
 
 use super::certificate;
 use super::conditions::{Verdict, sum_up};
-use super::kinds::{Address, Condition, GROUP, Object, Spec, labels};
+use super::kinds::{Address, Condition, GROUP, Object, Route, Spec, labels};
 use super::{BY_TARGET, RETRY_REFUSED, WORKERS, World, route, write};
 use crate::claim::controller_reference;
 use crate::error::Error;
+use crate::informers::BY_CONTROLLER;
 use crate::run::{Reconcile, run_controller};
 
 /// The group of claims.
@@ -150,7 +154,8 @@ fn claimed(mapping: &DomainMapping, claim: Option<&Claim>, all: &[Arc<DomainMapp
     Verdict::no("DomainAlreadyClaimed", why)
 }
 
-fn ingress(mapping: &DomainMapping, service: String) -> Ingress {
+/// It has the protections of the mapping, and those of the Route that owns the Service.
+fn ingress(mapping: &DomainMapping, service: String, owner: Option<&Route>) -> Ingress {
     let domain = mapping.name().to_owned();
     let tls = mapping.spec.tls.as_ref().map(|certificate| {
         vec![IngressTLS {
@@ -165,6 +170,12 @@ fn ingress(mapping: &DomainMapping, service: String) -> Ingress {
             namespace: mapping.metadata.namespace.clone(),
             labels: Some(BTreeMap::from([(labels::DOMAIN.to_owned(), uid)])),
             owner_references: Some(vec![controller_reference(mapping)]),
+            annotations: inherited(
+                owner
+                    .map(|route| &route.metadata)
+                    .into_iter()
+                    .chain([&mapping.metadata]),
+            ),
             ..ObjectMeta::default()
         },
         spec: Some(IngressSpec {
@@ -242,6 +253,21 @@ pub(super) async fn run(world: Arc<World>) {
 }
 
 impl Domains {
+    /// The Route that a Service belongs to. If that is gone, its protections are unknown.
+    fn owner(&self, service: &Service) -> Result<Option<Arc<Route>>, Verdict> {
+        let find = |key: ObjectKey| {
+            self.world
+                .routes
+                .get_key(&key)
+                .ok_or_else(|| Verdict::no("ResolveFailed", format!("there is no Route {key}")))
+        };
+        let owner = controller_of(&service.metadata)
+            .filter(|one| one.kind == "Route" && one.api_version.starts_with(GROUP));
+        owner
+            .map(|one| find(ObjectKey::new(namespace(&service.metadata), &one.name)))
+            .transpose()
+    }
+
     fn wake(&self, queue: &WorkQueue<ObjectKey>) {
         let all_of = |index: &'static str| {
             let (mappings, queue) = (self.mappings.clone(), queue.clone());
@@ -276,6 +302,21 @@ impl Domains {
                 all.add(ObjectKey::of(&mapping.metadata));
             }
         });
+        let (leading, services) = (
+            all_of(BY_TARGET),
+            self.world.shared.informers.services.clone(),
+        );
+        self.world.routes.on_change(move |delta| {
+            let [old, new] =
+                [delta.old, delta.new].map(|route| route.map(|one| &one.metadata.annotations));
+            if old != new
+                && let Some(uid) = delta.latest().and_then(|route| route.metadata.uid.as_ref())
+            {
+                for service in services.by_index(BY_CONTROLLER, uid) {
+                    leading(&ObjectKey::of(&service.metadata).to_string());
+                }
+            }
+        });
         let leading = all_of(BY_TARGET);
         let services = &self.world.shared.informers.services;
         services.on_change(move |delta| {
@@ -303,9 +344,10 @@ impl Reconcile for Domains {
         let claimed = claimed(&mapping, claim.as_deref(), &all);
         let service = target(&mapping).and_then(|service| {
             let found = world.shared.informers.services.get_key(&service);
-            found.map(|_| service.name.to_string()).ok_or_else(|| {
+            let found = found.ok_or_else(|| {
                 Verdict::no("ResolveFailed", format!("there is no Service {service}"))
-            })
+            })?;
+            Ok((service.name.to_string(), self.owner(&found)?))
         });
         let is_automatic = mapping.spec.tls.is_none()
             && world.settings().external_domain_tls
@@ -313,8 +355,8 @@ impl Reconcile for Domains {
         let current = self.ingresses.get_key(key);
         let mut next = Next::Done;
         let led = match (&service, current) {
-            (Ok(service), current) if claimed == Verdict::Yes => {
-                let mut wanted = ingress(&mapping, service.clone());
+            (Ok((service, owner)), current) if claimed == Verdict::Yes => {
+                let mut wanted = ingress(&mapping, service.clone(), owner.as_deref());
                 if is_automatic {
                     certificate::request(&mut wanted, mapping.name().to_owned());
                 }
@@ -363,7 +405,8 @@ mod tests {
         let given = mapping("a", "2026-01-01T00:00:00Z", app());
         let service = target(&given).unwrap();
         assert_eq!(service, ObjectKey::new("a", "shop"));
-        let ingress = serde_json::to_value(ingress(&given, service.name.to_string())).unwrap();
+        let ingress =
+            serde_json::to_value(ingress(&given, service.name.to_string(), None)).unwrap();
         let spec = &ingress["spec"];
         assert_eq!(spec["rules"][0]["host"], "shop.example");
         assert_eq!(

@@ -538,6 +538,12 @@ impl Reconcile for Routes {
                 (None, None) => {}
             }
             shown = targets;
+        } else if let Some(current) = world.ingresses.get_key(key) {
+            // The previous traffic stays, and needs the current protections.
+            refused = world
+                .keep(&*route, Some(current), route::protections(&route))
+                .await?
+                .err();
         }
         let targets = targets.map(|_| shown);
         if matches!(next, Next::Done) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use euston_api::ingress::{self, GATEWAY_PORTS};
 use euston_api::split::{self, SPLIT};
+use euston_gateway::placement::inherited;
 use euston_knative::names::{child, tagged};
 use k8s_openapi::api::core::v1::{ConfigMap, Node, Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::networking::v1::{
@@ -292,6 +293,17 @@ pub(super) fn rule(host: String, service: String) -> IngressRule {
     }
 }
 
+/// The Route's Ingress without its spec.
+pub(super) fn protections(route: &Route) -> Ingress {
+    Ingress {
+        metadata: ObjectMeta {
+            annotations: inherited([&route.metadata]),
+            ..meta(route, route.name())
+        },
+        ..Ingress::default()
+    }
+}
+
 /// The Ingress for the `services` that the Route owns; `None` if it has no external hosts.
 pub(super) fn ingress(
     route: &Route,
@@ -303,13 +315,12 @@ pub(super) fn ingress(
     }
     let rule = |name: &String| rule(host(route, name, place), name.clone());
     let mut ingress = Ingress {
-        metadata: meta(route, route.name()),
         spec: Some(IngressSpec {
             ingress_class_name: Some(ingress::CLASS.to_owned()),
             rules: Some(services.iter().map(rule).collect()),
             ..IngressSpec::default()
         }),
-        status: None,
+        ..protections(route)
     };
     if place.tls {
         certificate::request(&mut ingress, child(route.name(), "-route-tls"));

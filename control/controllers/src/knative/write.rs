@@ -9,6 +9,7 @@ use euston_api::scaling::{ANSWERED_BY, REPLICAS_MIN, REQUESTS_AT_ONCE, SCALED_BY
 use euston_api::split::SPLIT;
 use euston_api::standby::ADDRESSES;
 use euston_client::{Api, ObjectKey, errors};
+use euston_gateway::placement::INHERITED;
 use euston_knative::template::REQUEST_TIMEOUT;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
@@ -161,11 +162,17 @@ impl MergeDesired for HorizontalPodAutoscaler {
 }
 
 impl MergeDesired for Ingress {
+    /// Without a spec, only the labels and the inherited annotations change.
     fn onto(&self, current: &Self) -> Self {
         let mut object = current.clone();
         add_labels(&self.metadata, &mut object.metadata);
-        sync_annotations(&[TLS_ACME], &self.metadata, &mut object.metadata);
+        let lists = [self, current]
+            .into_iter()
+            .filter_map(|one| annotation(&one.metadata, INHERITED));
+        let keys = Vec::from_iter(lists.flat_map(|list| list.split(',')).chain([INHERITED]));
+        sync_annotations(&keys, &self.metadata, &mut object.metadata);
         if let (Some(wanted), Some(spec)) = (&self.spec, &mut object.spec) {
+            sync_annotations(&[TLS_ACME], &self.metadata, &mut object.metadata);
             spec.rules = wanted.rules.clone();
             spec.tls = wanted.tls.clone();
         }

@@ -4,12 +4,16 @@ use euston_api::ingress::is_ours;
 use ipnet::IpNet;
 use k8s_openapi::api::networking::v1::IngressClass;
 
-use crate::annotations::{Defaults, values};
+use crate::annotations::{Defaults, keys, values};
 
 /// Annotation: `nginx` gives its Ingresses the defaults of ingress-nginx.
 pub const DEFAULTS: &str = "euston.dev/defaults";
 /// Annotation: the addresses and CIDRs whose forwarded headers and PROXY protocol count, for all classes and Gateways.
 pub const TRUSTED_PROXIES: &str = "euston.dev/trusted-proxies";
+
+/// Annotation: `true` requires consent for another namespace's authentication service, isolates listeners and enforces the
+/// [budget](crate::budget) of patterns, for all classes and Gateways.
+pub const ISOLATE_TEAMS: &str = "euston.dev/isolate-teams";
 
 fn annotation<'a>(class: &'a IngressClass, key: &str) -> Option<&'a str> {
     Some(class.metadata.annotations.as_ref()?.get(key)?.trim())
@@ -30,6 +34,12 @@ pub fn trusted_proxies<'a>(classes: impl IntoIterator<Item = &'a IngressClass>) 
     lists.flatten().collect()
 }
 
+/// Whether one of the gateway's classes has [`ISOLATE_TEAMS`]. An invalid value counts as `true`.
+pub fn isolates_teams<'a>(classes: impl IntoIterator<Item = &'a IngressClass>) -> bool {
+    let mut ours = classes.into_iter().filter(|class| is_ours(class));
+    ours.any(|class| annotation(class, ISOLATE_TEAMS).is_some_and(|value| value != "false"))
+}
+
 /// Checks the value of one of these annotations.
 ///
 /// # Errors
@@ -37,7 +47,11 @@ pub fn trusted_proxies<'a>(classes: impl IntoIterator<Item = &'a IngressClass>) 
 pub fn check(key: &str, value: &str) -> Result<(), String> {
     match key {
         DEFAULTS if value != "nginx" => Err("must be nginx".into()),
+        ISOLATE_TEAMS if !["true", "false"].contains(&value) => Err("must be true or false".into()),
         TRUSTED_PROXIES => values::ranges(value.trim()).map(drop),
+        _ if key != ISOLATE_TEAMS && keys::is_near(key, ISOLATE_TEAMS) => {
+            Err(format!("the key is unknown, but resembles {ISOLATE_TEAMS}"))
+        }
         _ => Ok(()),
     }
 }

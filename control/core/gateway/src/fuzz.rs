@@ -34,6 +34,12 @@ pub fn route_settings(data: &[u8]) {
         policy.restricts()
             || !all.any(|(key, value)| restricts_ingress(key, value) && !value.contains("0/0"))
     );
+    let mut all = meta.annotations.iter().flatten();
+    assert!(
+        policy.restricts()
+            || !policy.rates.is_empty()
+            || !all.any(|(key, _)| key == annotations::CLIENT_RATE_LIMIT)
+    );
     for (_, value) in &pairs {
         Passwords::read([("auth", value.as_bytes())].into_iter(), false);
         for pattern in [Pattern::location(value), Pattern::whole(value)]

@@ -13,10 +13,11 @@ use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend,
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::annotations::{self, Defaults, Settings};
+use crate::api::{self, NoObjects, Objects};
 use crate::class;
 use crate::model::{
     Action, Backend, Conditions, Filter, HostRules, Kind, Origin, PathChange, PathMatch, Port,
-    Redirect, RouteSet, Rule, ServicePort, Socket, Target,
+    Redirect, RouteSet, Rule, Rules, ServicePort, Socket, Target, TextMatch,
 };
 use crate::pattern::{BadPattern, PATTERNS_MAX, Pattern};
 use crate::policy::Policy;
@@ -50,7 +51,7 @@ fn target(namespace: &Arc<str>, ingress: &str, backend: &IngressBackend) -> Targ
     })
 }
 
-fn paths(ingress: &Ingress) -> impl Iterator<Item = &HTTPIngressPath> {
+pub(crate) fn paths(ingress: &Ingress) -> impl Iterator<Item = &HTTPIngressPath> {
     let rules = ingress
         .spec
         .iter()
@@ -102,19 +103,54 @@ fn tls_hosts(ingress: &Ingress, hosts: &HostRules) -> BTreeSet<Box<str>> {
 }
 
 /// Translates an Ingress; `None` for one without a name or a spec, which no API server stores.
-pub fn translate(ingress: &Ingress, defaults: Defaults) -> Option<RouteSet> {
+pub fn translate(ingress: &Ingress, defaults: Defaults) -> Option<Rules> {
+    translate_with(ingress, defaults, &NoObjects)
+}
+
+/// Translates an Ingress, given its class if that exists; `None` if it has no effect on this gateway.
+pub fn translate_in(
+    ingress: &Ingress,
+    class: Option<&IngressClass>,
+    objects: &dyn Objects,
+) -> Option<Rules> {
+    if let Some(class) = class {
+        return translate_with(ingress, class::defaults(class)?, objects);
+    }
+    let mut rules = translate_with(ingress, Defaults::Euston, objects)?;
+    rules.detached = std::mem::take(&mut rules.set.sockets)
+        .into_values()
+        .next()?;
+    rules.set.default = None;
+    rules
+        .options
+        .protects(&rules.set.origin.policy)
+        .then_some(rules)
+}
+
+fn translate_with(ingress: &Ingress, defaults: Defaults, objects: &dyn Objects) -> Option<Rules> {
     let (meta, spec) = (&ingress.metadata, ingress.spec.as_ref()?);
     let name = meta.namespace.as_ref().and(meta.name.as_ref())?;
     let Settings {
-        policy,
+        mut policy,
+        mut options,
         filters,
         has_patterns,
         app_root,
         ..
     } = annotations::read(Kind::Ingress, meta, defaults);
+    let precedence = Precedence::of(ingress);
+    options.is_auth_confined =
+        api::is_auth_confined((Kind::Ingress, &precedence.namespace), &policy, objects);
+    let is_protected = options.protects(&policy);
+    let is_over_budget = objects.is_over_budget(Kind::Ingress, &precedence);
+    if let Some(canary) = policy.canary.as_mut().filter(|_| is_over_budget) {
+        canary
+            .header
+            .take_if(|(_, value)| matches!(value, Some(TextMatch::Pattern(_))));
+    }
     let origin = Arc::new(Origin {
         kind: Kind::Ingress,
-        precedence: Precedence::of(ingress),
+        precedence,
         policy,
     });
     let action = |backend| Action {
@@ -144,12 +180,24 @@ pub fn translate(ingress: &Ingress, defaults: Defaults) -> Option<RouteSet> {
         }
         let paths = one.http.iter().flat_map(|http| &http.paths);
         for (path, index) in paths.zip(count.by_ref()) {
-            let matched = path_match(path, index, has_patterns);
+            let matched = match is_over_budget && has_patterns && path.path_type != "Exact" {
+                true => Err(BadPattern::TooMany),
+                false => path_match(path, index, has_patterns),
+            };
             let is_evaluated = matches!(matched, Ok(PathMatch::Pattern(_)));
-            let extent = extent(ingress, path, &origin.policy, is_evaluated);
+            let extent = is_protected.then(|| extent(ingress, path, &origin.policy, is_evaluated));
+            let extent = extent.flatten().map(|(start, extent)| {
+                // A dot stands for any character, and no pattern is left to match the others.
+                match start.split_once('.').filter(|_| matched.is_err()) {
+                    Some((start, _)) => (start.to_owned(), Extent::Unknown),
+                    None => (start, extent),
+                }
+            });
             // An invalid pattern matches only its own text, but still restricts.
             let matched = matched.unwrap_or_else(|_| PathMatch::Exact(path_text(path).into()));
-            of_host.push(rule(matched, extent, action(&path.backend)));
+            let mut action = action(&path.backend);
+            skip_identical_rewrite(&mut action, path_text(path));
+            of_host.push(rule(matched, extent, action));
         }
     }
     let default = spec.default_backend.as_ref().map(|backend| {
@@ -159,12 +207,25 @@ pub fn translate(ingress: &Ingress, defaults: Defaults) -> Option<RouteSet> {
         action.filters.retain(|filter| !is_rewrite(filter));
         rule(PathMatch::Prefix("/".into()), None, action)
     });
-    Some(RouteSet {
+    let set = RouteSet {
         tls_hosts: tls_hosts(ingress, &hosts),
         sockets: [(Socket::HTTP, hosts.clone()), (Socket::HTTPS, hosts)].into(),
         default,
         origin: origin.clone(),
+    };
+    Some(Rules {
+        options: Arc::new(options),
+        ..set.into()
     })
+}
+
+/// ingress-nginx does not rewrite a path that equals its `rewrite-target`.
+fn skip_identical_rewrite(action: &mut Action, text: &str) {
+    for filter in &mut action.filters {
+        if let Filter::Rewrite { path, .. } = filter {
+            path.take_if(|change| matches!(change, PathChange::Template(target) if target == text));
+        }
+    }
 }
 
 fn redirect(to: &str) -> Action {
@@ -187,17 +248,15 @@ fn extent(
     policy: &Policy,
     is_evaluated: bool,
 ) -> Option<(String, Extent)> {
-    let found = policy
-        .restricts()
-        .then(|| restricted_extent(path, uses_regex(ingress)))?;
+    let found = restricted_extent(path, uses_regex(ingress));
     let is_exact = is_evaluated && policy.unenforced.is_none() && found.1 == Extent::Unknown;
     (!is_exact).then_some(found)
 }
 
 /// The paths of a restricted Ingress that the gateway cannot match, so that it restricts all that start like them.
-pub fn unmatchable_paths(ingress: &Ingress) -> BTreeSet<&str> {
+pub(crate) fn unmatchable_paths(ingress: &Ingress) -> BTreeSet<&str> {
     let settings = annotations::read(Kind::Ingress, &ingress.metadata, Defaults::Euston);
-    let restricted = paths(ingress).filter(|_| settings.policy.restricts());
+    let restricted = paths(ingress).filter(|_| settings.protects());
     let unknown = restricted.enumerate().filter(|(index, path)| {
         let matched = path_match(path, *index, settings.has_patterns);
         let is_evaluated = matches!(matched, Ok(PathMatch::Pattern(_)));
@@ -350,17 +409,6 @@ pub fn problems(ingress: &Ingress, all: &impl References) -> Vec<Problem> {
             TLS_ACME
         );
         found.insert(problem("SecretNotFound", why));
-    }
-    if let Some(key) = settings
-        .policy
-        .unenforced
-        .as_ref()
-        .filter(|key| key.ends_with("-snippet"))
-    {
-        let why = format!(
-            "the annotation {key} refuses some clients, which the gateway cannot enforce, so every request gets 403; use a path with source ranges or authentication instead"
-        );
-        found.insert(problem("RestrictionNotEnforced", why));
     }
     let passwords = settings.policy.basic_auth.iter().map(|auth| &*auth.secret);
     let missing = passwords.filter(|name| !all.has_secret(&namespace, name));

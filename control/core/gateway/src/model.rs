@@ -11,7 +11,7 @@ use euston_api::gateway::{Extent, Precedence};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 
 use crate::pattern::Pattern;
-use crate::policy::Policy;
+use crate::policy::{Hsts, Policy};
 
 /// Annotation on a Node: the [`Socket`]s that it has open beside the standard ones, separated by commas.
 pub const OPEN_SOCKETS: &str = "euston.dev/gateway-sockets";
@@ -109,10 +109,61 @@ pub struct Origin {
     pub policy: Policy,
 }
 
+/// What all rules of one object have in common beside their [`Origin`], whose fields are fixed by the released API.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Options {
+    /// What responses over HTTPS tell browsers.
+    pub hsts: Hsts,
+    /// Whether [`Policy::body_bytes_max`] is a protection. ingress-nginx's setting mostly raises a default.
+    pub is_size_protected: bool,
+    /// Whether a Service that authenticates requests must be in the object's namespace.
+    pub is_auth_confined: bool,
+    /// The listeners of a route, if isolation keeps some host from it.
+    pub(crate) listeners: Vec<ListenerScope>,
+}
+
+impl Options {
+    /// Whether the object refuses or limits some clients, which must then hold for every spelling of a path.
+    pub fn protects(&self, policy: &Policy) -> bool {
+        policy.restricts()
+            || !policy.rates.is_empty()
+            || policy.concurrency.is_some()
+            || self.is_size_protected
+    }
+
+    /// Whether the isolation of listeners lets its rules have requests for a lower-case host.
+    pub fn reaches(&self, socket: Socket, host: &str) -> bool {
+        let mut all = self.listeners.iter();
+        self.listeners.is_empty() || all.any(|one| one.socket == socket && one.has(host))
+    }
+}
+
+/// The hosts that a listener gets on a socket.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ListenerScope {
+    pub(crate) socket: Socket,
+    pub(crate) hostname: String,
+    /// Those that belong to more specific listeners.
+    pub(crate) shadowed: Vec<String>,
+}
+
+impl ListenerScope {
+    pub(crate) fn has(&self, host: &str) -> bool {
+        covers(&self.hostname, host) && !self.shadowed.iter().any(|other| covers(other, host))
+    }
+}
+
+/// Whether every name that `host` matches also matches `wider`.
+pub fn covers(wider: &str, host: &str) -> bool {
+    let suffix = wider.strip_prefix('*');
+    wider.is_empty() || wider == host || suffix.is_some_and(|suffix| host.ends_with(suffix))
+}
+
 /// The rules of each lower-case host, in the order of the object. A host is a name, `*.` and a name, or empty for any.
 pub type HostRules = BTreeMap<Box<str>, Vec<Arc<Rule>>>;
 
-/// The translation of one Ingress or route.
+/// The rules of one Ingress or route that take requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RouteSet {
     /// The object.
@@ -123,6 +174,29 @@ pub struct RouteSet {
     pub tls_hosts: BTreeSet<Box<str>>,
     /// An Ingress's default backend.
     pub default: Option<Arc<Rule>>,
+}
+
+/// The translation of one Ingress or route.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Rules {
+    /// Those that take requests.
+    pub set: RouteSet,
+    /// For all of them.
+    pub options: Arc<Options>,
+    /// Protected rules that are not served everywhere they ask to be. They take no request, but their protections apply when
+    /// another rule of the namespace takes one of theirs. Without a host, that rule must also share a Service with them.
+    pub detached: HostRules,
+}
+
+impl From<RouteSet> for Rules {
+    fn from(set: RouteSet) -> Self {
+        Self {
+            set,
+            options: Arc::default(),
+            detached: HostRules::new(),
+        }
+    }
 }
 
 /// One match and its action. The route table decides precedence.
@@ -136,16 +210,21 @@ pub struct Rule {
     pub conditions: Conditions,
     /// What happens to it.
     pub action: Arc<Action>,
-    /// Overrides [`Self::restricted_paths`].
+    /// Overrides [`Self::covered_paths`].
     pub extent: Option<(String, Extent)>,
 }
 
 impl Rule {
-    /// The paths that the object's restrictions cover in every spelling: a literal start, and what may follow it. `None` if
-    /// they apply only to the requests that match.
+    /// [`Self::covered_paths`], if the object refuses some clients.
     pub fn restricted_paths(&self) -> Option<(&str, Extent)> {
+        self.covered_paths()
+            .filter(|_| self.origin.policy.restricts())
+    }
+
+    /// The paths that the object's protections cover in every spelling: a literal start, and what may follow it. `None` if
+    /// they apply only to the requests that match.
+    pub fn covered_paths(&self) -> Option<(&str, Extent)> {
         match (&self.extent, &self.path) {
-            _ if !self.origin.policy.restricts() => None,
             (Some((start, extent)), _) => Some((start, *extent)),
             (None, PathMatch::Exact(path)) => Some((path, Extent::Exact)),
             (None, PathMatch::Prefix(path)) => Some((path, Extent::Segments)),

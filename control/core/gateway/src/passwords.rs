@@ -55,7 +55,10 @@ impl Passwords {
             }
         } else if let Some(file) = entries.get("auth") {
             let file = String::from_utf8_lossy(file);
-            let lines = file.trim_start_matches('\u{feff}').lines().map(str::trim);
+            let lines = file
+                .trim_start_matches('\u{feff}')
+                .split(['\r', '\n'])
+                .map(str::trim);
             for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
                 let mut fields = line.split(':');
                 let user = fields.next().unwrap_or_default();
@@ -100,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_file_from_any_editor_is_read_and_unknown_hashes_are_counted() {
-        let file = "\u{feff}a:$apr1$s$h\r\n\r\n# b:{PLAIN}x\nc:$2y$05$h:comment\nd:$2y$31$h\ne:$6$s$h\nf\n";
+        let file = "\u{feff}a:$apr1$s$h\r\n\r\n# b:{PLAIN}x\rc:$2y$05$h:comment\nd:$2y$31$h\ne:$6$s$h\nf\n";
         let all = Passwords::read([("auth", file.as_bytes())].into_iter(), false);
         let mut users = Vec::from_iter(all.users.keys().map(Vec::as_slice));
         users.sort();

@@ -4,6 +4,8 @@ use regex::bytes::{Captures, Regex, RegexBuilder};
 
 /// Regular expressions in one object. Each takes up to [`MEMORY_BYTES_MAX`] on every node.
 pub(crate) const PATTERNS_MAX: usize = 256;
+/// Those in all objects of a namespace, if teams are isolated.
+pub const PATTERNS_PER_NAMESPACE: usize = 1024;
 const TEXT_BYTES_MAX: usize = 1024;
 /// The limit on the compiled expression, and on its cache for each thread.
 const MEMORY_BYTES_MAX: usize = 64 << 10;
@@ -125,7 +127,7 @@ impl Pattern {
     }
 }
 
-fn literal_start(text: &str) -> &str {
+pub(crate) fn literal_start(text: &str) -> &str {
     let mut depth = 0;
     // Escapes and classes can hide parentheses.
     let is_uncertain = text.contains(['\\', '[']);

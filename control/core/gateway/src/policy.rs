@@ -12,7 +12,7 @@ use crate::model::{Port, ServicePort, TextMatch};
 /// Read from annotations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Policy {
-    /// The key of an annotation that restricts access and cannot be enforced. No client is served.
+    /// The key or the filter type of a protection that cannot be enforced. No client is served.
     pub unenforced: Option<Arc<str>>,
     /// The hosts for which plain HTTP is redirected.
     pub https_only: HttpsOnly,
@@ -70,6 +70,29 @@ pub enum HttpsOnly {
     Always,
 }
 
+/// `Strict-Transport-Security` (RFC 6797).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Hsts {
+    /// No header.
+    #[default]
+    Off,
+    /// For the host alone.
+    Host,
+    /// The default of ingress-nginx: for a host with a certificate, and its subdomains.
+    Nginx,
+}
+
+impl Hsts {
+    /// The header's value.
+    pub fn value(self, has_certificate: bool) -> Option<&'static str> {
+        match self {
+            Self::Host => Some("max-age=31536000"),
+            Self::Nginx if has_certificate => Some("max-age=31536000; includeSubDomains"),
+            _ => None,
+        }
+    }
+}
+
 /// HTTP basic authentication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BasicAuth {
@@ -83,7 +106,7 @@ pub struct BasicAuth {
 }
 
 /// A service that gets the head of each request. A 2xx status allows it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ExternalAuth {
     /// May have [variables](crate::annotations::VARIABLES). With the host `$host`, it is another route of this gateway.
     pub url: String,
@@ -97,11 +120,22 @@ pub struct ExternalAuth {
 
 /// The Service that the URL of external authentication certainly names, for a route in `namespace`. `a.b` may also be a host outside the cluster.
 pub fn service_of_url(text: &str, namespace: &str) -> Option<ServicePort> {
-    let url = values::url(text).ok().filter(|_| !text.contains("://$"))?;
+    let url = values::url(text).ok()?;
+    let is_certain = url.host()?.trim_end_matches('.').split('.').count() != 2;
+    possible_service_of_url(text, namespace).filter(|_| is_certain)
+}
+
+/// The same, but reads `a.b` as a Service.
+pub fn possible_service_of_url(text: &str, namespace: &str) -> Option<ServicePort> {
+    let url = values::url(text).ok()?;
+    text.split_once("://")
+        .filter(|(_, rest)| !rest.starts_with('$'))?;
     let host = url.host()?.trim_end_matches('.').to_ascii_lowercase();
     let (name, namespace) = match host.split('.').collect::<Vec<_>>()[..] {
         [name] if !name.starts_with('[') => (name, namespace),
-        [name, there, "svc"] | [name, there, "svc", "cluster", "local"] => (name, there),
+        [name, there] | [name, there, "svc"] | [name, there, "svc", "cluster", "local"] => {
+            (name, there)
+        }
         _ => return None,
     };
     let usual = if url.scheme_str() == Some("https") {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use euston_gateway::annotations::{
-    ACCESS_LOG, AUTH_HEADERS, AUTH_URL, BASIC_AUTH_SECRET, CLIENT_RATE_LIMIT, COMPRESSION,
-    REQUEST_SIZE_LIMIT, check,
+    ACCESS_LOG, AUTH_HEADERS, AUTH_SIGNIN, AUTH_URL, BASIC_AUTH_SECRET, CLIENT_RATE_LIMIT,
+    COMPRESSION, HSTS, REQUEST_SIZE_LIMIT, check,
 };
 
 use crate::reader::{Invalid, Reader};
@@ -49,6 +49,11 @@ impl Gateway {
             ),
             (AUTH_URL, url),
             (
+                AUTH_SIGNIN,
+                keys.string("gateway.auth-signin", |text| checked(AUTH_SIGNIN, text))?,
+            ),
+            (HSTS, set(keys.boolean("gateway.hsts")?)),
+            (
                 AUTH_HEADERS,
                 (!headers.is_empty()).then(|| headers.join(",")),
             ),
@@ -65,10 +70,8 @@ impl Gateway {
     }
 
     pub(crate) fn check_combinations(&self, keys: &mut Reader) -> Result<(), Invalid> {
-        keys.require(
-            "gateway.auth-headers",
-            self.annotations.contains_key(AUTH_URL),
-            "requires `auth-url`",
-        )
+        let has_url = self.annotations.contains_key(AUTH_URL);
+        keys.require("gateway.auth-headers", has_url, "requires `auth-url`")?;
+        keys.require("gateway.auth-signin", has_url, "requires `auth-url`")
     }
 }

@@ -223,7 +223,7 @@ fn check_events(facts: &Facts, out: &mut Vec<Problem>) {
 
 fn check_ingresses(facts: &Facts, out: &mut Vec<Problem>) {
     let objects = &facts.objects;
-    let reservations = Reservations::of(&objects.classes);
+    let reservations = Reservations::of(&objects.routing.classes);
     let services = objects
         .of("Service")
         .iter()

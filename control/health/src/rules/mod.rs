@@ -7,6 +7,7 @@ mod dependencies;
 mod gateways;
 mod groups;
 mod machines;
+mod protections;
 mod scope;
 mod servers;
 mod stop;
@@ -57,6 +58,7 @@ pub(crate) fn survey(facts: &Facts, stop: Option<&str>) -> Survey {
     machines::check(facts, &mut cluster, &mut problems);
     applications::check(facts, &pods, &usage, &mut problems);
     dependencies::check(facts, &mut problems);
+    protections::check(facts, &mut problems);
     // The cluster's problems stay in the order of the checks, which puts causes before their effects.
     problems.sort_by_cached_key(|one| {
         let is_listed = !one.subject.namespace.is_empty() || one.subject.kind == "Node";

@@ -204,6 +204,26 @@ impl Facts {
         self.add("Trigger", "t", trigger);
     }
 
+    /// An Ingress with this annotation. The Secret `empty` has no users.
+    fn protect(&mut self, key: &str, value: &str) {
+        let class =
+            json!({"metadata": {"name": "euston"}, "spec": {"controller": "euston.dev/gateway"}});
+        let metadata = json!({"namespace": "team", "name": "web", "annotations": {format!("euston.dev/{key}"): value}});
+        let ingress = json!({"metadata": metadata, "spec": {"ingressClassName": "euston"}});
+        self.objects
+            .ingresses
+            .push(euston_json::from_value(&ingress).unwrap());
+        let routing = &mut self.objects.routing;
+        routing
+            .classes
+            .push(euston_json::from_value(&class).unwrap());
+        if value == "empty" {
+            routing
+                .passwords
+                .insert(Subject::new("team", "Ingress", "web"), Some(String::new()));
+        }
+    }
+
     fn certificate(&mut self, not_after: &str) {
         let spec = json!({"defaultBackend": {"service": {"name": "front"}}, "tls": [{"secretName": "tls"}]});
         let ingress = json!({"metadata": {"namespace": "team", "name": "web"}, "spec": spec});
@@ -379,4 +399,20 @@ fn a_team_sees_its_own_problems_and_outages_but_no_machine() {
         assert_eq!(report.counts.applications.total, usize::from(own == "team"));
         assert!(!json!(report).to_string().contains("s2"));
     }
+}
+
+#[test]
+fn a_protection_that_closes_paths_or_is_ignored_is_a_failure() {
+    #[rustfmt::skip]
+    check(|facts| reasons(&survey(facts, None).problems), &[
+        (|f| f.protect("auth-url", "http://front/"), ""),
+        (|f| f.protect("auth-url", "https://login.example/"), ""),
+        (|f| f.protect("auth-url", "http://gone/"), "PathsClosed"),
+        (|f| f.protect("auth-url", "http://gone.team/"), "PathsClosed"),
+        (|f| f.protect("auth-url", "http://gone.bank.svc/"), "PathsClosed TeamIsolation?"),
+        (|f| f.protect("auth-uri", "http://front/"), "PathsClosed"),
+        (|f| f.protect("basic-auth-secret", "gone"), "PathsClosed"),
+        (|f| f.protect("basic-auth-secret", "empty"), "PasswordsInvalid"),
+        (|f| f.add("Service", "a", json!({"metadata": {"annotations": {"euston.dev/auth-url": "a"}}})), "ProtectionIgnored"),
+    ]);
 }

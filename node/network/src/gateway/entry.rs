@@ -2,9 +2,9 @@
 
 use super::path::{self, normalize};
 use super::restriction::{Folded, Restriction};
-use euston_gateway::model::{Kind, Origin, PathMatch, RouteSet, Rule, Socket, TextMatch};
+use euston_gateway::model::{Kind, Options, Origin, PathMatch, Rule, Rules, Socket, TextMatch};
 use euston_gateway::pattern::Pattern;
-use euston_gateway::policy::Policy;
+use euston_gateway::policy::{Hsts, Policy};
 use http::{HeaderMap, Method, header};
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
@@ -94,6 +94,7 @@ impl<'a> Asked<'a> {
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) rule: Arc<Rule>,
+    pub(super) options: Arc<Options>,
     /// In normal form. A prefix has no slash at its end, so the root is empty. Of a pattern, its text.
     pub(super) path: Box<[u8]>,
     pub(super) restriction: Option<Box<Restriction>>,
@@ -104,7 +105,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    fn new(rule: &Arc<Rule>) -> Self {
+    pub(super) fn new(rule: &Arc<Rule>, options: &Arc<Options>) -> Self {
         let is_exact = matches!(rule.path, PathMatch::Exact(_));
         let (text, start) = match &rule.path {
             PathMatch::Exact(text) | PathMatch::Prefix(text) => (&**text, &**text),
@@ -126,14 +127,18 @@ impl Entry {
                 .filter(|_| !is_exact)
                 .unwrap_or(&path)
                 .into(),
-            restriction: (rule.restricted_paths())
+            restriction: rule
+                .covered_paths()
+                .filter(|_| options.protects(policy))
                 .map(|(start, extent)| Box::new(Restriction::new(start, extent))),
             rank: (Folded::of(start).len(), is_exact),
             is_plain: *policy == plain
+                && options.hsts == Hsts::Off
                 && action.filters.is_empty()
                 && action.timeout.is_none()
                 && matches!(&action.backends[..], [one] if one.weight > 0 && one.filters.is_empty()),
             rule: rule.clone(),
+            options: options.clone(),
         }
     }
 
@@ -201,18 +206,19 @@ pub(super) type Hosts = BTreeMap<Box<str>, Vec<Arc<Entry>>>;
 
 /// The entries of one object.
 pub(super) struct Entries {
-    pub(super) set: RouteSet,
+    pub(super) rules: Rules,
     pub(super) sockets: BTreeMap<Socket, Hosts>,
     pub(super) default: Option<Arc<Entry>>,
 }
 
 impl Entries {
-    pub(super) fn new(set: RouteSet) -> Self {
+    pub(super) fn new(rules: Rules) -> Self {
+        let Rules { set, options, .. } = &rules;
         // A rule on several hosts and sockets has one entry.
         let mut made = HashMap::new();
         let mut entry = |rule: &Arc<Rule>| {
             let one = made.entry(Arc::as_ptr(rule));
-            Arc::clone(one.or_insert_with(|| Arc::new(Entry::new(rule))))
+            Arc::clone(one.or_insert_with(|| Arc::new(Entry::new(rule, options))))
         };
         let mut sockets = BTreeMap::<_, Hosts>::new();
         for (socket, hosts) in &set.sockets {
@@ -228,7 +234,7 @@ impl Entries {
         Self {
             default: default.map(entry),
             sockets,
-            set,
+            rules,
         }
     }
 }

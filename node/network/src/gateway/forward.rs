@@ -225,7 +225,11 @@ impl Connection {
         found: &Found,
         request: Request<Body>,
     ) -> Response<Body> {
-        if let Some(entry) = found.restricted.first() {
+        if let Some(entry) = found
+            .restricted
+            .iter()
+            .find(|one| one.origin().policy.restricts())
+        {
             let refusal = refuse_source(entry.origin(), client.ip);
             return refusal
                 .unwrap_or_else(|| plain(StatusCode::FORBIDDEN, "the path is ambiguous"));

@@ -22,6 +22,7 @@ pub(super) struct Host {
     patterns: Vec<Arc<Entry>>,
     /// The length of the longest prefix. Lookups skip the longer prefixes of a path.
     longest: usize,
+    /// The rules with restrictions or limits.
     restricted: Vec<Arc<Entry>>,
     /// The oldest first.
     canaries: Paths,
@@ -46,9 +47,16 @@ impl Host {
         objects: impl Iterator<Item = &'a Arc<Entries>>,
     ) -> Option<Self> {
         let (mut host, mut objects) = (Self::default(), objects.peekable());
-        let owner = objects.peek()?.set.origin.precedence.namespace.clone();
+        let owner = objects
+            .peek()?
+            .rules
+            .set
+            .origin
+            .precedence
+            .namespace
+            .clone();
         for object in objects {
-            let (origin, hosts) = (&object.set.origin, object.sockets.get(&socket)?);
+            let (origin, hosts) = (&object.rules.set.origin, object.sockets.get(&socket)?);
             hosts
                 .get(name)
                 .into_iter()
@@ -61,7 +69,7 @@ impl Host {
             if takes_rest && host.default.is_none() {
                 host.default.clone_from(&object.default);
             }
-            host.has_tls |= object.set.tls_hosts.contains(name);
+            host.has_tls |= object.rules.set.tls_hosts.contains(name);
             host.has_routes |= origin.kind != Kind::Ingress;
         }
         for entries in host.exact.values_mut().chain(host.prefix.values_mut()) {
@@ -74,9 +82,9 @@ impl Host {
         Some(host)
     }
 
-    fn add(&mut self, entry: &Arc<Entry>) {
+    pub(super) fn add(&mut self, entry: &Arc<Entry>) {
         let is_canary = entry.origin().policy.canary.is_some();
-        if entry.restriction.is_some() && !is_canary {
+        if entry.options.protects(&entry.origin().policy) && !is_canary {
             self.restricted.push(entry.clone());
         }
         let paths = match entry.rule.path {
@@ -160,24 +168,33 @@ impl Host {
     }
 
     /// The restricted rules that `apply`, and that cover some reading of the path. `open` is the rule of this host that every
-    /// reading matches: it overrides less specific restrictions, and equal ones of other namespaces.
+    /// reading matches: it overrides less specific restrictions, and equal ones of other namespaces. `matches` evaluates a
+    /// pattern that does not amount to a prefix.
     pub(super) fn restrictions<'a>(
         &'a self,
-        path: &Folded,
+        (path, matches): (&Folded, impl Fn(&Pattern) -> bool),
         open: Option<&Entry>,
         applies: impl Fn(&Entry) -> bool,
     ) -> Vec<&'a Arc<Entry>> {
         let is_too_long = path.is_ambiguous && path.len() * self.restricted.len() > COMPARISONS_MAX;
         let covering = self.restricted.iter().filter(|entry| {
-            entry.restriction.as_ref().is_some_and(|restriction| {
-                let rank = (restriction.rank(), entry.specificity());
-                let is_overridden = open.is_some_and(|open| {
-                    let is_foreign = open.namespace() != entry.namespace();
-                    let own = (open.rank, open.specificity());
-                    own > rank || (is_foreign && own == rank)
+            let Some(restriction) = &entry.restriction else {
+                return pattern(entry).is_some_and(|pattern| {
+                    let is_overridden = open.is_some_and(|open| {
+                        open.rank.1
+                            || open.path.len() > pattern.rank()
+                            || Arc::ptr_eq(open.origin(), entry.origin())
+                    });
+                    !is_overridden && applies(entry) && matches(pattern)
                 });
-                !is_overridden && (is_too_long || restriction.covers(path))
-            })
+            };
+            let rank = (restriction.rank(), entry.specificity());
+            let is_overridden = open.is_some_and(|open| {
+                let is_foreign = open.namespace() != entry.namespace();
+                let own = (open.rank, open.specificity());
+                own > rank || (is_foreign && own == rank)
+            });
+            !is_overridden && (is_too_long || restriction.covers(path))
         });
         let default = self.restricted_default().filter(|_| path.is_ambiguous);
         covering

@@ -2,7 +2,7 @@
 
 use crate::table::PortRef;
 use euston_gateway::annotations::{self, Defaults};
-use euston_gateway::model::{Port, RouteSet, Rule, Target};
+use euston_gateway::model::{Port, Rule, Rules, Target};
 use euston_gateway::policy::HttpsOnly;
 use k8s_openapi::api::networking::v1::Ingress;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ impl Route {
 
 /// The part of an Ingress that routing depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IngressDef(pub(super) RouteSet);
+pub struct IngressDef(pub(super) Rules);
 
 impl IngressDef {
     /// Reads an Ingress; `None` for one without a name, which no API server stores.

@@ -4,6 +4,7 @@
 //! - [`entry`] prepares a rule, [`host`] merges the rules of a host, and [`routes`] matches a request, without I/O.
 //!   [`ingress`] has the released views of them.
 //! - [`path`] normalises paths, and [`restriction`] recognises every spelling of a restricted one.
+//!   [`detached`] has the protections of rules that are not served.
 //! - [`certs`] selects certificates by SNI.
 //! - [`client`] identifies a client, also behind a proxy that uses headers or the [`proxy_protocol`].
 //! - [`forward`] converts requests and responses between clients and pods. For a rule with more than a backend,
@@ -16,6 +17,7 @@
 mod access_log;
 mod certs;
 mod client;
+mod detached;
 mod entry;
 mod filter;
 mod forward;
@@ -40,5 +42,5 @@ pub use guard::PasswordSlot;
 pub use ingress::{Backend, FORCE_TLS, IngressDef, Route};
 pub use listen::{Gateway, GatewayConfig, ListenPort};
 pub use restriction::ExactPaths;
-pub use routes::{RouteKey, Routes};
+pub use routes::{RouteKey, Routes, update_routes};
 pub use sockets::Sockets;

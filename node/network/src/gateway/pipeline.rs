@@ -1,7 +1,7 @@
 //! Runs the guards and filters of a rule around the call to its backend.
 //!
 //! The order is: the redirect to HTTPS, source ranges, rate limits, a CORS preflight, the body's declared size, authentication,
-//! the filters of the rule and of the chosen backend, and the call. The response passes the filters' header changes, CORS,
+//! the filters of the rule and of the chosen backend, and the call. The response passes the filters' header changes, HSTS, CORS,
 //! compression and the access log.
 
 use super::access_log::Line;
@@ -21,7 +21,6 @@ use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, header, request};
 use http_body::Body as _;
 use rand::seq::IndexedRandom;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -122,6 +121,21 @@ impl Pipeline<'_> {
                 change_headers(response.headers_mut(), changes);
             }
         }
+        if let Some(value) = self
+            .entry
+            .options
+            .hsts
+            .value(self.found.has_tls)
+            .filter(|_| self.client.tls)
+            && !response
+                .headers()
+                .contains_key(header::STRICT_TRANSPORT_SECURITY)
+        {
+            let _ = response.headers_mut().try_insert(
+                header::STRICT_TRANSPORT_SECURITY,
+                HeaderValue::from_static(value),
+            );
+        }
         if let Some((cors, origin)) = cors {
             cors::allow(cors, origin, response.headers_mut());
         }
@@ -154,12 +168,19 @@ impl Pipeline<'_> {
     }
 
     /// The objects whose restrictions apply. The rule's own is last, so that its headers from authentication count.
-    fn restricting(&self) -> impl Iterator<Item = &Arc<Origin>> {
+    fn restricting(&self) -> impl Iterator<Item = &Entry> {
         let others = self.found.restricted.iter().chain(&self.found.canary);
+        let all = others.map(|entry| &**entry).chain([self.entry]);
+        all.filter(|entry| entry.origin().policy.restricts())
+    }
+
+    fn body_bytes_max(&self) -> Option<u64> {
+        let others = self.found.restricted.iter().map(|entry| &**entry);
         let all = others
-            .map(|entry| entry.origin())
-            .chain([self.entry.origin()]);
-        all.filter(|origin| origin.policy.restricts())
+            .filter(|entry| entry.options.is_size_protected)
+            .chain([self.entry]);
+        all.filter_map(|entry| entry.origin().policy.body_bytes_max)
+            .min()
     }
 
     async fn respond(
@@ -174,20 +195,30 @@ impl Pipeline<'_> {
         {
             return Ok(response);
         }
-        if self.found.restricted.len() > RESTRICTIONS_MAX {
+        let others = self.found.restricted.iter();
+        if others.filter(|one| one.origin().policy.restricts()).count() > RESTRICTIONS_MAX {
             return Err(plain(StatusCode::FORBIDDEN, "the path is ambiguous"));
         }
         if let Some(response) = self
             .restricting()
-            .find_map(|one| refuse_source(one, self.client.ip))
+            .find_map(|one| refuse_source(one.origin(), self.client.ip))
         {
             return Err(response);
         }
-        let in_flight = connection.resources.limiter.admit(origin, self.client.ip)?;
+        let mut in_flight = Vec::new();
+        for one in self
+            .found
+            .restricted
+            .iter()
+            .map(|entry| entry.origin())
+            .chain([origin])
+        {
+            in_flight.extend(connection.resources.limiter.admit(one, self.client.ip)?);
+        }
         if let Some(response) = self.cors().and_then(|cors| cors::preflight(cors, &head)) {
             return Ok(response);
         }
-        let bytes_max = origin.policy.body_bytes_max;
+        let bytes_max = self.body_bytes_max();
         if bytes_max.is_some_and(|most| body.size_hint().lower() > most) {
             // Reading would tell a client that waits for permission to send the body.
             if !head.headers.contains_key(header::EXPECT) {
@@ -203,16 +234,17 @@ impl Pipeline<'_> {
         if let Some(cookies) = cookies {
             external::copy(&header::SET_COOKIE, &cookies, response.headers_mut());
         }
-        Ok(match in_flight {
-            Some(in_flight) => response.map(|body| holding(body, in_flight)),
-            None => response,
+        Ok(match in_flight.is_empty() {
+            true => response,
+            false => response.map(|body| holding(body, in_flight)),
         })
     }
 
     /// Returns the cookies that authentication services set, as for a renewed session.
     async fn authenticate(&self, head: &mut request::Parts) -> Outcome<HeaderMap> {
         let (connection, mut cookies) = (self.connection, HeaderMap::new());
-        for origin in self.restricting() {
+        for entry in self.restricting() {
+            let origin = entry.origin();
             let (namespace, policy) = (&origin.precedence.namespace, &origin.policy);
             if let Some(auth) = &policy.basic_auth {
                 let (checks, slots) = (
@@ -224,7 +256,7 @@ impl Pipeline<'_> {
                     .await?;
             }
             if let Some(auth) = &policy.external_auth {
-                let given = self.ask(origin, auth, head).await?;
+                let given = self.ask(entry, auth, head).await?;
                 // Another namespace must not choose this application's headers.
                 if namespace == self.entry.namespace() {
                     external::adopt(auth, &given, &mut head.headers);
@@ -234,7 +266,7 @@ impl Pipeline<'_> {
         }
         if self
             .restricting()
-            .any(|origin| origin.policy.basic_auth.is_some())
+            .any(|entry| entry.origin().policy.basic_auth.is_some())
         {
             head.headers.remove(header::AUTHORIZATION);
         }
@@ -244,7 +276,7 @@ impl Pipeline<'_> {
     /// The headers of the service's response, if it allows the request.
     async fn ask(
         &self,
-        origin: &Origin,
+        entry: &Entry,
         auth: &ExternalAuth,
         head: &request::Parts,
     ) -> Outcome<HeaderMap> {
@@ -256,10 +288,14 @@ impl Pipeline<'_> {
         let request = subject.question(auth).ok_or_else(invalid_path)?;
         let sending = async {
             if external::is_own_host(auth) {
-                return self.ask_own_host(origin, request).await;
+                return self.ask_own_host(entry.origin(), request).await;
             }
-            let from = (&origin.precedence.namespace, self.client.ip);
-            let sent = self.connection.net.send_for_route(from, request).await;
+            let from = (entry.namespace(), self.client.ip);
+            let sent = self
+                .connection
+                .net
+                .send_for_route(from, entry.options.is_auth_confined, request)
+                .await;
             sent.map_err(|error| {
                 // Not for the client: it describes the cluster.
                 tracing::debug!(%error, "an authentication service cannot be reached");
@@ -316,7 +352,7 @@ impl Pipeline<'_> {
         mut body: Body,
     ) -> Outcome<Response<Body>> {
         let (policy, connection) = (&self.entry.origin().policy, self.connection);
-        let upload = Upload::of(&mut body, policy.body_bytes_max);
+        let upload = Upload::of(&mut body, self.body_bytes_max());
         for filter in self.filters(backend) {
             match filter {
                 Filter::RequestHeaders(changes) => change_headers(&mut head.headers, changes),
@@ -357,7 +393,7 @@ impl Pipeline<'_> {
             }
         };
         match upload.is_too_large() {
-            true => Err(too_large(policy.body_bytes_max)),
+            true => Err(too_large(self.body_bytes_max())),
             false => Ok(response.map(|body| limits::timed(body, deadline, policy.idle_timeout))),
         }
     }

@@ -81,6 +81,11 @@ impl Folded {
         }
     }
 
+    /// As a path, for a pattern.
+    pub(super) fn text(&self) -> String {
+        format!("/{}", self.segments.join("/"))
+    }
+
     pub(super) fn len(&self) -> usize {
         self.segments.len()
     }

@@ -7,6 +7,7 @@
 //! [normal form](path::normalize).
 
 use super::access_log::AccessLog;
+use super::detached::Detached;
 use super::entry::{Asked, Entries, Entry};
 use super::guard::{PasswordSlot, PasswordSlots};
 use super::host::Host;
@@ -16,12 +17,14 @@ use super::restriction::Folded;
 use ahash::{AHashMap, AHashSet, RandomState};
 use arc_swap::ArcSwap;
 use euston_api::gateway::{Precedence, Reservations};
-use euston_gateway::model::{Backend, Kind, RouteSet, Socket, Target};
+use euston_gateway::model::{Backend, Kind, RouteSet, Rules, Socket, Target};
+use euston_gateway::pattern::Pattern;
 use http::{HeaderMap, Method};
 use ipnet::IpNet;
 use k8s_openapi::api::networking::v1::Ingress;
 use parking_lot::Mutex;
 use std::borrow::Cow;
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,6 +47,8 @@ struct Index {
     /// For what nothing else matches on the standard sockets.
     default: Option<Arc<Entry>>,
     reservations: Arc<Reservations>,
+    /// By namespace.
+    detached: Map<Arc<str>, imbl::OrdMap<RouteKey, Arc<Detached>>>,
 }
 
 /// The objects that name a host, the oldest first.
@@ -63,7 +68,7 @@ pub(super) struct Found {
     pub(super) entry: Option<Arc<Entry>>,
     /// A rule whose backend takes this request instead.
     pub(super) canary: Option<Arc<Entry>>,
-    /// The rules of other objects whose restrictions apply too, because an application could read the path as theirs.
+    /// The rules of other objects whose restrictions and limits apply too, because an application could read the path as theirs.
     pub(super) restricted: Vec<Arc<Entry>>,
     /// See [`Entry::resolved`].
     pub(super) resolved: Option<Vec<u8>>,
@@ -97,11 +102,11 @@ impl Routes {
 
     /// Adds or updates an Ingress.
     pub fn apply(&self, ingress: &Ingress) {
-        if let Some(IngressDef(set)) = IngressDef::from_api(ingress) {
+        if let Some(IngressDef(rules)) = IngressDef::from_api(ingress) {
             let Precedence {
                 namespace, name, ..
-            } = set.origin.precedence.clone();
-            self.update(vec![((Kind::Ingress, namespace, name), Some(set))]);
+            } = rules.set.origin.precedence.clone();
+            self.replace(vec![((Kind::Ingress, namespace, name), Some(rules))]);
         }
     }
 
@@ -113,13 +118,23 @@ impl Routes {
     /// Replaces or removes objects, all at once.
     #[doc(hidden)]
     pub fn update(&self, changes: Vec<(RouteKey, Option<RouteSet>)>) {
+        self.replace(
+            changes
+                .into_iter()
+                .map(|(key, set)| (key, set.map(Rules::from)))
+                .collect(),
+        );
+    }
+
+    fn replace(&self, changes: Vec<(RouteKey, Option<Rules>)>) {
         let (writer, mut affected) = (&mut *self.writer.lock(), AHashSet::new());
+        let mut index = Index::clone(&self.index.load());
         for (key, new) in changes {
-            if writer.objects.get(&key).map(|old| &old.set) != new.as_ref() {
+            if writer.objects.get(&key).map(|old| &old.rules) != new.as_ref() {
+                index.detach(&key, new.as_ref().and_then(Detached::of));
                 writer.replace(key, new.map(Entries::new), &mut affected);
             }
         }
-        let mut index = Index::clone(&self.index.load());
         for key in &affected {
             index.compile(key, writer);
         }
@@ -222,6 +237,11 @@ impl Routes {
     }
 }
 
+/// [`Routes::update`] for whole translations. It is not a method, so that the route model stays out of the released API.
+pub fn update_routes(routes: &Routes, changes: Vec<(RouteKey, Option<Rules>)>) {
+    routes.replace(changes);
+}
+
 impl Writer {
     fn replace(
         &mut self,
@@ -229,8 +249,12 @@ impl Writer {
         new: Option<Entries>,
         affected: &mut AHashSet<(Socket, Box<str>)>,
     ) {
-        let order =
-            |object: &Entries| (object.set.origin.precedence.clone(), object.set.origin.kind);
+        let order = |object: &Entries| {
+            (
+                object.rules.set.origin.precedence.clone(),
+                object.rules.set.origin.kind,
+            )
+        };
         let hosts = |object: &Entries| {
             let sockets = object.sockets.iter();
             Vec::from_iter(
@@ -240,7 +264,7 @@ impl Writer {
         };
         if let Some(old) = self.objects.remove(&key) {
             if old.default.is_some() {
-                self.defaults.remove(&old.set.origin.precedence);
+                self.defaults.remove(&old.rules.set.origin.precedence);
             }
             for host in hosts(&old) {
                 let naming = self.hosts.entry(host.clone()).or_default();
@@ -255,7 +279,7 @@ impl Writer {
         let hosts = hosts(&new);
         if let Some(default) = new.default.clone().filter(|_| hosts.is_empty()) {
             self.defaults
-                .insert(new.set.origin.precedence.clone(), default);
+                .insert(new.rules.set.origin.precedence.clone(), default);
         }
         for host in hosts {
             let naming = self.hosts.entry(host.clone()).or_default();
@@ -322,18 +346,48 @@ struct Level<'a> {
 /// The search for one request.
 struct Search<'a> {
     table: &'a Table,
+    socket: Socket,
     reservations: &'a Reservations,
     host: &'a str,
     asked: &'a Asked<'a>,
 }
 
 impl Index {
+    fn detach(&mut self, key: &RouteKey, rules: Option<Detached>) {
+        let mut all = self.detached.remove(&key.1).unwrap_or_default();
+        match rules {
+            Some(rules) => all.insert(key.clone(), Arc::new(rules)),
+            None => all.remove(key),
+        };
+        if !all.is_empty() {
+            self.detached.insert(key.1.clone(), all);
+        }
+    }
+
+    fn add_detached(&self, host: &str, asked: &Asked<'_>, found: &mut Found) {
+        let Some(chosen) = found.entry.as_ref().filter(|entry| !is_challenge(entry)) else {
+            return;
+        };
+        let all = self
+            .detached
+            .get(chosen.namespace())
+            .into_iter()
+            .flat_map(|all| all.values());
+        let taken = (&**chosen, found.precision.unwrap_or(0));
+        for entry in all.filter_map(|one| one.covering(host, asked, taken)) {
+            let mut known = found.restricted.iter().chain(&found.entry);
+            if !known.any(|one| Arc::ptr_eq(one.origin(), entry.origin())) {
+                found.restricted.push(entry.clone());
+            }
+        }
+    }
+
     fn compile(&mut self, key: &(Socket, Box<str>), writer: &Writer) {
         let (socket, host) = (key.0, &*key.1);
         let all = writer.hosts.get(key).into_iter().flat_map(BTreeMap::values);
         let allowed = all.filter(|one| {
             self.reservations
-                .allows(host, &one.set.origin.precedence.namespace)
+                .allows(host, &one.rules.set.origin.precedence.namespace)
         });
         let (compiled, name) = (
             Host::of((socket, host), allowed),
@@ -353,6 +407,7 @@ impl Index {
         let reservations = &*self.reservations;
         let search = self.tables.get(&socket).map(|table| Search {
             table,
+            socket,
             reservations,
             host,
             asked,
@@ -363,6 +418,9 @@ impl Index {
                 .default
                 .clone()
                 .filter(|one| reservations.allows(host, one.namespace()));
+        }
+        if !self.detached.is_empty() {
+            self.add_detached(host, asked, &mut found);
         }
         found
     }
@@ -395,6 +453,7 @@ impl<'a> Search<'a> {
     fn is_eligible(&self, level: Level<'_>, entry: &Entry) -> bool {
         !(level.is_deep && entry.is_ingress())
             && self.reservations.allows(self.host, entry.namespace())
+            && entry.options.reaches(self.socket, self.host)
     }
 
     fn run(&self) -> Found {
@@ -452,18 +511,25 @@ impl<'a> Search<'a> {
             let own = matched
                 .and_then(|(of, entry)| std::ptr::eq(of.host, level.host).then_some(&**entry));
             if level.host.has_restrictions() {
-                let folded = folded.get_or_insert_with(|| Folded::of(path));
+                let folded = &*folded.get_or_insert_with(|| Folded::of(path));
+                // Routing has tried the path's own spelling.
+                let text = LazyCell::new(|| folded.text());
+                let matches = |pattern: &Pattern| {
+                    *text != path && self.asked.evaluate(pattern, text.as_bytes())
+                };
                 let is_certain =
                     |entry: &&Entry| !folded.is_ambiguous && entry.matches_literally(path);
                 let applies =
                     |entry: &Entry| self.is_eligible(level, entry) && entry.accepts(self.asked);
                 all.extend(match passed {
-                    None => level
-                        .host
-                        .restrictions(folded, own.filter(is_certain), applies),
+                    None => {
+                        level
+                            .host
+                            .restrictions((folded, matches), own.filter(is_certain), applies)
+                    }
                     Some(entry) if is_certain(&entry) => Vec::new(),
                     // A reading that leaves the rule falls to this level, but still reaches the rule's application.
-                    Some(entry) => (level.host).restrictions(folded, None, |one| {
+                    Some(entry) => (level.host).restrictions((folded, matches), None, |one| {
                         one.namespace() == entry.namespace() && applies(one)
                     }),
                 });

@@ -315,9 +315,10 @@ impl PodNet {
     pub(crate) fn send_for_route(
         &self,
         from: (&Arc<str>, IpAddr),
+        is_confined: bool,
         request: Request<Body>,
     ) -> impl Future<Output = Result<Response<Body>, SendError>> {
-        self.router.send_for_route(from, request)
+        self.router.send_for_route(from, is_confined, request)
     }
 
     /// Hands a request to a pod of this node, if policies allow its sender (see [`sent_by`](crate::sent_by)) to call it. The

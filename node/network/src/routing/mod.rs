@@ -283,10 +283,11 @@ impl Router {
     }
 
     /// Sends a request that a route of a namespace makes for a client, to a Service or to a host outside the cluster. Policies
-    /// see the client, as they do for the route's backends.
+    /// see the client, as they do for the route's backends. If it `is_confined`, the Service must be in that namespace.
     pub(crate) async fn send_for_route(
         &self,
         (namespace, client): (&Arc<str>, IpAddr),
+        is_confined: bool,
         mut request: Request<Body>,
     ) -> Result<Response<Body>, SendError> {
         let (host, tls) = (
@@ -298,6 +299,12 @@ impl Router {
             .port_u16()
             .unwrap_or(if tls { 443 } else { 80 });
         match names::resolve(&self.table, namespace, host) {
+            Resolved::Service(service) if is_confined && *service.def.namespace != **namespace => {
+                return Err(SendError::Refused {
+                    to: host.to_owned(),
+                    why: "no ReferenceGrant allows the Service".into(),
+                });
+            }
             Resolved::Service(service) => {
                 let to = (
                     &*service.def.namespace,

@@ -5,6 +5,7 @@
 
 mod connections;
 mod paths;
+mod protections;
 mod rules;
 mod two_nodes;
 

@@ -3,8 +3,8 @@
 use super::*;
 use euston_gateway::annotations::{Defaults, NGINX};
 use euston_gateway::api::{self, Objects, ReferenceGrant, Resolved};
-use euston_gateway::model::{Kind, RouteSet};
-use euston_network::internal::AccessLog;
+use euston_gateway::model::{Kind, Rules};
+use euston_network::internal::{AccessLog, update_routes};
 use std::collections::BTreeMap;
 use tokio::sync::mpsc;
 
@@ -64,12 +64,16 @@ impl Objects for Public {
         Vec::new()
     }
 
+    fn is_isolated(&self) -> bool {
+        false
+    }
+
     fn labels(&self, _: &str) -> BTreeMap<String, String> {
         BTreeMap::new()
     }
 }
 
-fn parse<T: k8s_openapi::serde::de::DeserializeOwned>(value: Value) -> T {
+pub(super) fn parse<T: k8s_openapi::serde::de::DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).unwrap()
 }
 
@@ -80,7 +84,7 @@ async fn within<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// A gateway without rules, with the Services `web` and `other`, and what `other` has seen.
-async fn site() -> (Shop, mpsc::UnboundedReceiver<String>) {
+pub(super) async fn site() -> (Shop, mpsc::UnboundedReceiver<String>) {
     let (shop, (sender, seen)) = (pod().await, mpsc::unbounded_channel());
     shop.routes.remove("shop", "web");
     let at: SocketAddr = "10.128.0.3:8080".parse().unwrap();
@@ -92,18 +96,18 @@ async fn site() -> (Shop, mpsc::UnboundedReceiver<String>) {
 }
 
 impl Shop {
-    fn set(&self, set: RouteSet) {
-        let of = &set.origin;
+    fn set(&self, rules: Rules) {
+        let of = &rules.set.origin;
         let key = (
             of.kind,
             of.precedence.namespace.clone(),
             of.precedence.name.clone(),
         );
-        self.routes.update(vec![(key, Some(set))]);
+        update_routes(&self.routes, vec![(key, Some(rules))]);
     }
 
     /// `text` is `NAME PATH SERVICE`. Keys without a slash are those of ingress-nginx.
-    fn ingress(&self, text: &str, annotations: &[(&str, &str)], defaults: Defaults) {
+    pub(super) fn ingress(&self, text: &str, annotations: &[(&str, &str)], defaults: Defaults) {
         let [name, path, service] = text.split(' ').collect::<Vec<_>>()[..] else {
             panic!("{text}")
         };
@@ -130,11 +134,11 @@ impl Shop {
         let meta = parse(json!({"namespace": "shop", "name": name}));
         let spec =
             parse(json!({"parentRefs": [{"name": "public"}], "hostnames": [host], "rules": rules}));
-        self.set(api::translate(Kind::HttpRoute, &meta, &spec, &Public).set);
+        self.set(api::translate(Kind::HttpRoute, &meta, &spec, &Public).rules);
     }
 
     /// `head` is the method, the target and any headers, separated by `|`.
-    async fn send(&self, head: &str, body: &str) -> String {
+    pub(super) async fn send(&self, head: &str, body: &str) -> String {
         let (line, headers) = head.split_once('|').unwrap_or((head, "x-none: 1"));
         let (headers, host) = (
             headers.replace('|', "\r\n"),
@@ -152,7 +156,7 @@ impl Shop {
     }
 
     /// Each case is a head as for [`Self::send`], and the texts that its response must contain, or with `!` must not.
-    async fn check(&self, cases: &[(&str, &[&str])]) {
+    pub(super) async fn check(&self, cases: &[(&str, &[&str])]) {
         for (head, texts) in cases {
             let response = self.send(head, "").await;
             for text in *texts {
@@ -201,6 +205,19 @@ async fn patterns_rewrite_as_in_nginx_and_cannot_leave_their_target() {
             &format!("GET /api/{}", "a".repeat(9000)),
             &[" 400 ", "too long"],
         ),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_path_that_equals_its_rewrite_target_is_not_rewritten() {
+    let (shop, _) = site().await;
+    for rule in ["root / web", "old /old web"] {
+        shop.ingress(rule, &[("rewrite-target", "/")], Defaults::Euston);
+    }
+    shop.check(&[
+        ("GET /assets/app.js", &["GET http://a.test/assets/app.js\n"]),
+        ("GET /old/a", &["GET http://a.test/\n"]),
     ])
     .await;
 }

@@ -472,6 +472,7 @@ pub const ALLOWED: &[Rule] = &[
     (
         "euston-health",
         &[
+            "euston-gateway",
             "euston-access",
             "euston-api",
             "euston-apiserver",

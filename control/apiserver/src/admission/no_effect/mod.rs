@@ -9,9 +9,10 @@ mod tests;
 
 use euston_api::exposure::{SOURCE_RANGES, restricts_service};
 use euston_fields::Tree;
-use euston_gateway::annotations::{self, Defaults, FORCE_TLS, FROM_PROJECT, SOLVER_FOR};
+use euston_gateway::annotations::{self, Defaults, FROM_PROJECT, SOLVER_FOR};
 use euston_gateway::api::GROUP as GATEWAY_API;
 use euston_gateway::model::Kind;
+use euston_gateway::placement::INHERITED;
 use euston_model::kind::Names;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
@@ -20,7 +21,7 @@ use table::{SECTIONS, UNUSED_KINDS, spec};
 /// Warnings for one object. Further ones are dropped, because clients limit the size of response headers.
 const WARNINGS_MAX: usize = 32;
 /// By Euston's own clients.
-const WRITTEN_ON_INGRESSES: [&str; 2] = [SOLVER_FOR, FROM_PROJECT];
+const WRITTEN_ON_INGRESSES: [&str; 3] = [SOLVER_FOR, FROM_PROJECT, INHERITED];
 
 /// The warnings for an object, given as JSON. `cloud` is whether a cloud serves LoadBalancer Services.
 pub fn warnings(names: &Names, namespace: Option<&str>, json: &[u8], cloud: bool) -> Vec<String> {
@@ -139,11 +140,11 @@ fn of_route(kind: Kind, namespace: Option<&str>, object: &Tree<'_>) -> Known {
         ..ObjectMeta::default()
     };
     let settings = annotations::read(kind, &meta, Defaults::Euston);
-    let found = all.into_iter().filter_map(|(key, value)| {
+    let found = all.into_iter().filter_map(|(key, _)| {
         let why = settings.invalid.get(key).map(String::as_str);
-        let warning = match annotations::restricts(key, value) {
+        let warning = match settings.unenforced.contains_key(key) {
             _ if settings.effective.contains(key) || WRITTEN_ON_INGRESSES.contains(&key) => None,
-            _ if key == FORCE_TLS => (!["true", "false"].contains(&value)).then(|| "has no effect: must be true or false".to_owned()),
+            _ if annotations::is_of_release(key) => None,
             true => Some(format!(
                 "restricts access, which the built-in gateway cannot enforce, so it responds with 403; {}",
                 why.unwrap_or("restrict access in another way, and remove the annotation")

@@ -7,10 +7,10 @@ use http::uri::PathAndQuery;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 
 use super::values::{self, boolean, header_name, list, number, ranges};
-use super::{Defaults, Reader};
+use super::{AUTH_URL, Defaults, Reader};
 use crate::model::{Cors, Filter, HeaderChanges, PathChange, TextMatch};
 use crate::pattern::Pattern;
-use crate::policy::{BasicAuth, Canary, ExternalAuth, HttpsOnly, Rate};
+use crate::policy::{BasicAuth, Canary, ExternalAuth, Hsts, HttpsOnly, Rate};
 
 /// The start of each key.
 pub const PREFIX: &str = "nginx.ingress.kubernetes.io/";
@@ -123,6 +123,7 @@ impl Reader<'_> {
         self.nginx("proxy-buffering", |text| one_of(text, &["off"]));
         self.nginx("proxy-request-buffering", |text| one_of(text, &["off"]));
         let policy = &mut self.settings.policy;
+        self.settings.options.hsts = if is_adopted { Hsts::Nginx } else { Hsts::Off };
         policy.https_only = match (is_forced, redirects) {
             (true, _) => HttpsOnly::Always,
             (false, true) => HttpsOnly::WithCertificate,
@@ -208,7 +209,7 @@ impl Reader<'_> {
     }
 
     fn external_auth(&mut self) {
-        if !self.has_nginx("auth-url") {
+        if !self.has_nginx("auth-url") && !self.has(AUTH_URL) {
             return;
         }
         let has_headers = self.has_nginx("auth-response-headers");
@@ -223,6 +224,7 @@ impl Reader<'_> {
             method.parse::<Method>().map_err(|error| error.to_string())
         });
         let sign_in = self.nginx("auth-signin", |url| values::url(url).and(text(url)));
+        let url = url.or_else(|| self.get(AUTH_URL, values::auth_url));
         self.settings.policy.external_auth = url.map(|url| ExternalAuth {
             url,
             method: method.unwrap_or(Method::GET),

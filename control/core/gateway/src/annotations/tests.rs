@@ -65,6 +65,13 @@ fn a_restriction_that_cannot_be_read_serves_no_client() {
         &[(BASIC_AUTH_SECRET, "")],
         &[(AUTH_URL, "auth")],
         &[(AUTH_HEADERS, "x-user")],
+        &[(AUTH_SIGNIN, "https://login/")],
+        &[(AUTH_URL, "http://auth/"), ("auth-response-headers", "a b")],
+        &[(FORCE_TLS, "yes")],
+        &[(CLIENT_RATE_LIMIT, "5")],
+        &[("limit-rpm", "1/m")],
+        &[("global-rate-limit", "5")],
+        &[("proxy-body-size", "1Mi")],
     ];
     for pairs in cases {
         assert!(
@@ -116,7 +123,7 @@ fn cors_for_every_origin_allows_no_credentials() {
 }
 
 #[test]
-fn a_snippet_that_refuses_clients_closes_an_ingress_of_an_adopted_class() {
+fn a_snippet_that_refuses_clients_closes_an_ingress() {
     for (snippet, expect) in [
         ("location /metrics { deny all; }", true),
         ("if ($http_x_key != \"a\") {\n  return 403;\n}", true),
@@ -131,6 +138,37 @@ fn a_snippet_that_refuses_clients_closes_an_ingress_of_an_adopted_class() {
             expect,
             "{snippet}"
         );
-        assert_eq!(policy(&pairs, Defaults::Euston).unenforced, None);
+        assert_eq!(
+            policy(&pairs, Defaults::Euston).unenforced.is_some(),
+            expect
+        );
+    }
+}
+
+#[test]
+fn only_keys_that_resemble_a_protection_are_misspellings() {
+    for (prefix, names, expect) in [
+        (
+            keys::OWN,
+            "basic-auth basicAuthSecret password-secret rate-limit auth_url https-only limit-rps",
+            true,
+        ),
+        ("euston.io/", "basic-auth-secret", true),
+        (NGINX, "auth-uri limit-rpn whitelist-source-ranges", true),
+        (
+            keys::OWN,
+            "release release-auth author response-size-limit requests-at-once reserved-hosts",
+            false,
+        ),
+        (
+            NGINX,
+            "limit-rate auth-realm auth-signin auth-secret-type proxy-buffer-size proxy-ssl-secret hsts",
+            false,
+        ),
+        ("example.com/", "auth-url rate-limit", false),
+    ] {
+        for key in names.split(' ').map(|name| format!("{prefix}{name}")) {
+            assert_eq!(protects(&key, "5"), expect, "{key}");
+        }
     }
 }

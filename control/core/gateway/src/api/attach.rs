@@ -1,11 +1,12 @@
 //! Decides to which listeners a route attaches, and for which hosts.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::listeners::{Listener, Resolved};
 use super::types::{ParentRef, RouteSpec};
 use super::{Objects, Refusal};
-use crate::model::Kind;
+use crate::model::{Kind, ListenerScope, Socket, covers};
 
 /// A route's reference to one of this gateway's Gateways.
 #[derive(Debug)]
@@ -25,12 +26,74 @@ pub struct Attachment {
     pub listener: usize,
     /// The hosts that both match. An empty one is any.
     pub hosts: Vec<String>,
+    /// The route's hosts that a more specific listener has on the same port.
+    shadowed: Vec<String>,
 }
 
-/// Whether every name that `host` matches also matches `wider`.
-fn covers(wider: &str, host: &str) -> bool {
-    let suffix = wider.strip_prefix('*');
-    wider.is_empty() || wider == host || suffix.is_some_and(|suffix| host.ends_with(suffix))
+impl Attachment {
+    fn new(gateway: &Resolved, index: usize, route: &[String], is_isolated: bool) -> Self {
+        let own = &gateway.listeners[index];
+        let narrower = gateway.listeners.iter().filter(|other| {
+            other.port == own.port
+                && other.hostname != own.hostname
+                && covers(&own.hostname, &other.hostname)
+        });
+        let shadowed =
+            Vec::from_iter(narrower.flat_map(|other| common_hosts(&other.hostname, route)));
+        let mut hosts = common_hosts(&own.hostname, route);
+        hosts.retain(|host| !(is_isolated && shadowed.contains(host)));
+        Self {
+            listener: index,
+            hosts,
+            shadowed,
+        }
+    }
+}
+
+impl Parent<'_> {
+    /// Its attachments, once for each socket of their listeners.
+    pub(super) fn served(&self) -> impl Iterator<Item = (Socket, &Attachment)> {
+        self.attachments.iter().flatten().flat_map(|one| {
+            let sockets = self.gateway.listeners[one.listener].sockets.iter();
+            sockets.map(move |socket| (*socket, one))
+        })
+    }
+}
+
+/// What isolation leaves a route on each of its listeners.
+pub(super) fn scopes(parents: &[Parent<'_>]) -> Vec<ListenerScope> {
+    let all = parents.iter().flat_map(|parent| {
+        parent.served().map(|(socket, one)| ListenerScope {
+            socket,
+            hostname: parent.gateway.listeners[one.listener].hostname.clone(),
+            shadowed: one.shadowed.clone(),
+        })
+    });
+    all.collect()
+}
+
+/// The hosts that isolation takes from a route, because it is not attached to their listeners.
+pub(crate) fn shadowed_hosts<'a>(parents: &'a [Parent<'_>]) -> BTreeSet<&'a str> {
+    let scopes = scopes(parents);
+    let all = parents.iter().flat_map(Parent::served);
+    let all =
+        BTreeSet::from_iter(all.flat_map(|(socket, one)| {
+            one.shadowed.iter().map(move |host| (socket, host.as_str()))
+        }));
+    let lost = all.into_iter().filter(|(socket, host)| {
+        !scopes
+            .iter()
+            .any(|one| one.socket == *socket && one.has(host))
+    });
+    lost.map(|(_, host)| host).collect()
+}
+
+/// Whether a route has no parent, or one that does not serve it.
+pub(crate) fn is_detached(spec: &RouteSpec, parents: &[Parent<'_>]) -> bool {
+    let serving = parents
+        .iter()
+        .filter(|parent| parent.served().next().is_some());
+    serving.count() < spec.parent_refs.len().max(1)
 }
 
 fn common_hosts(listener: &str, route: &[String]) -> Vec<String> {
@@ -53,6 +116,7 @@ pub fn attach<'a>(
     spec: &'a RouteSpec,
     objects: &dyn Objects,
 ) -> Vec<Parent<'a>> {
+    let is_isolated = objects.is_isolated();
     let parents = spec.parent_refs.iter().filter_map(|reference| {
         let (there, name) = reference.gateway(namespace)?;
         let gateway = objects.gateway(there, name)?;
@@ -80,11 +144,8 @@ pub fn attach<'a>(
                 .filter(|(_, one)| is_named(one)),
         );
         let allowing = Vec::from_iter(named.iter().filter(|(_, one)| allows(one)));
-        let attached = allowing.iter().map(|(index, listener)| Attachment {
-            listener: *index,
-            hosts: common_hosts(&listener.hostname, &spec.hostnames),
-        });
-        let attached = Vec::from_iter(attached.filter(|one| !one.hosts.is_empty()));
+        let attached = allowing.iter().map(|(index, _)| Attachment::new(&gateway, *index, &spec.hostnames, is_isolated));
+let attached = Vec::from_iter(attached.filter(|one| !one.hosts.is_empty()));
         let attachments = if named.is_empty() {
             Err(Refusal::new(
                 "NoMatchingParent",
@@ -99,7 +160,7 @@ pub fn attach<'a>(
         } else if attached.is_empty() {
             Err(Refusal::new(
                 "NoMatchingListenerHostname",
-                "No listener has one of the route's host names",
+                "No listener has one of the route's host names, or a more specific listener has them",
             ))
         } else {
             Ok(attached)

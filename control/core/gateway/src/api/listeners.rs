@@ -13,6 +13,7 @@ use super::types::{Gateway, GatewayClass, ListenerSpec, Namespaces, ReferenceGra
 use super::{GROUP, Refusal};
 use crate::annotations::values;
 use crate::model::{Kind, Socket};
+use crate::placement;
 
 /// Annotation on a GatewayClass: addresses and CIDRs, from which each of its Gateways gets its own address.
 pub const ADDRESSES: &str = "euston.dev/addresses";
@@ -58,7 +59,7 @@ pub struct Listener {
     pub(super) namespaces: Namespaces,
 }
 
-pub(super) fn precedence(meta: &ObjectMeta) -> Precedence {
+pub(crate) fn precedence(meta: &ObjectMeta) -> Precedence {
     let created = meta.creation_timestamp.as_ref();
     Precedence {
         created: created.map_or(0, |time| time.0.as_second()),
@@ -184,6 +185,19 @@ pub fn resolve(
 }
 
 fn refusal(gateway: &Gateway) -> Option<Refusal> {
+    if let Some(key) = gateway
+        .metadata
+        .annotations
+        .iter()
+        .flat_map(placement::misplaced)
+        .next()
+    {
+        let why = format!(
+            "A Gateway cannot enforce {key}, so its listeners are closed; {}",
+            placement::REMEDY
+        );
+        return Some(Refusal::new("Invalid", why));
+    }
     if !gateway.spec.infrastructure["parametersRef"].is_null() {
         let why = "The gateway has no parameters; remove spec.infrastructure.parametersRef";
         return Some(Refusal::new("InvalidParameters", why));

@@ -1,23 +1,24 @@
 //! Translates the rules of an HTTPRoute or a GRPCRoute.
 //!
-//! A rule with an invalid match is dropped. One with an invalid filter keeps its requests and responds with 500, because the
-//! filter may be what protects them.
+//! A rule with an invalid match is dropped, unless the route is protected. It then keeps its requests and responds with 500, as
+//! does one with an invalid filter, because the filter may be what protects them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use euston_api::gateway::Extent;
 use http::HeaderName;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::attach::{Parent, attach};
+use super::attach::{Parent, attach, is_detached, scopes, shadowed_hosts};
 use super::listeners::precedence;
 use super::types::{FilterSpec, MatchSpec, Reference, RouteSpec, RuleSpec, Typed};
-use super::{Objects, Refusal, filters};
-use crate::annotations::{self, Defaults};
+use super::{Objects, Refusal, extent, filters, is_auth_confined, ungranted_auth_service};
+use crate::annotations::{self, Defaults, Settings};
 use crate::model::{
-    Action, Backend, Conditions, Filter, HostRules, Kind, Origin, PathChange, PathMatch, Port,
-    RouteSet, Rule, ServicePort, Target, TextMatch,
+    Action, Backend, Conditions, Filter, HostRules, Kind, Options, Origin, PathChange, PathMatch,
+    Port, RouteSet, Rule, Rules, ServicePort, Target, TextMatch,
 };
 use crate::pattern::{BadPattern, PATTERNS_MAX, Pattern};
 
@@ -25,7 +26,7 @@ use crate::pattern::{BadPattern, PATTERNS_MAX, Pattern};
 #[derive(Debug)]
 pub struct Translation<'a> {
     /// Its rules on the sockets of its listeners.
-    pub set: RouteSet,
+    pub rules: Rules,
     /// Its references to this gateway's Gateways.
     pub parents: Vec<Parent<'a>>,
     /// The Services that it may use. They need not exist.
@@ -36,12 +37,17 @@ pub struct Translation<'a> {
     pub invalid: Vec<String>,
     /// Whether some rule is valid.
     pub has_valid_rule: bool,
+    /// The protected paths whose matches cannot be evaluated.
+    pub unmatchable: Vec<String>,
 }
 
 struct Translator<'a> {
+    /// That of the current rule.
     origin: Arc<Origin>,
     objects: &'a dyn Objects,
+    options: Arc<Options>,
     patterns: usize,
+    unmatchable: Vec<String>,
     services: Vec<ServicePort>,
     unresolved: Option<Refusal>,
 }
@@ -53,48 +59,102 @@ pub fn translate<'a>(
     spec: &'a RouteSpec,
     objects: &dyn Objects,
 ) -> Translation<'a> {
+    let precedence = precedence(meta);
+    let from = (kind, &*precedence.namespace);
+    let Settings {
+        policy,
+        mut options,
+        ..
+    } = annotations::read(kind, meta, Defaults::Euston);
+    options.is_auth_confined = is_auth_confined(from, &policy, objects);
+    let ungranted = ungranted_auth_service(from, &policy, objects)
+        .filter(|_| objects.is_isolated() && policy.auth_service(from.1).is_some());
+    let parents = attach(from, spec, objects);
+    let shadowed = match objects.is_isolated() {
+        true => shadowed_hosts(&parents),
+        false => BTreeSet::new(),
+    };
+    if !shadowed.is_empty() {
+        options.listeners = scopes(&parents);
+    }
+    let options = Arc::new(options);
     let origin = Arc::new(Origin {
         kind,
-        precedence: precedence(meta),
-        policy: annotations::read(kind, meta, Defaults::Euston).policy,
+        precedence,
+        policy,
     });
-    let parents = attach((kind, &origin.precedence.namespace), spec, objects);
     let mut translator = Translator {
         origin: origin.clone(),
         objects,
+        options: options.clone(),
         patterns: 0,
         services: Vec::from_iter(origin.policy.auth_service(&origin.precedence.namespace)),
-        unresolved: None,
+        unresolved: ungranted.map(|to| not_permitted(&to.namespace, &to.name)),
+        unmatchable: Vec::new(),
     };
     let (mut rules, mut invalid) = (Vec::new(), Vec::new());
     for (index, rule) in spec.rules.iter().enumerate() {
+        translator.origin = origin_of(rule, &origin);
         if let Err(why) = translator.rule(rule, &mut rules) {
             invalid.push(format!("spec.rules[{index}]: {why}"));
         }
     }
     let mut sockets = BTreeMap::<_, HostRules>::new();
-    for parent in &parents {
-        for attachment in parent.attachments.iter().flatten() {
-            for socket in &parent.gateway.listeners[attachment.listener].sockets {
-                let hosts = attachment.hosts.iter();
-                let hosts = hosts.map(|host| (host.as_str().into(), rules.clone()));
-                sockets.entry(*socket).or_default().extend(hosts);
-            }
-        }
+    let on_host = |host: &str| (host.to_ascii_lowercase().into(), rules.clone());
+    for (socket, attachment) in parents.iter().flat_map(Parent::served) {
+        sockets
+            .entry(socket)
+            .or_default()
+            .extend(attachment.hosts.iter().map(|host| on_host(host)));
     }
+    let mut unserved = shadowed;
+    unserved.retain(|host| spec.hostnames.iter().any(|own| own == host));
+    if is_detached(spec, &parents) {
+        unserved.extend(spec.hostnames.iter().map(String::as_str));
+        unserved.extend(spec.hostnames.is_empty().then_some(""));
+    }
+    let detached = unserved
+        .into_iter()
+        .filter(|_| options.protects(&origin.policy))
+        .map(on_host)
+        .collect();
     Translation {
-        set: RouteSet {
-            origin,
-            sockets,
-            tls_hosts: BTreeSet::new(),
-            default: None,
+        rules: Rules {
+            set: RouteSet {
+                origin,
+                sockets,
+                tls_hosts: BTreeSet::new(),
+                default: None,
+            },
+            options,
+            detached,
         },
         parents,
         services: translator.services,
+        unmatchable: translator.unmatchable,
         unresolved: translator.unresolved,
         has_valid_rule: invalid.is_empty() || invalid.len() < spec.rules.len(),
         invalid,
     }
+}
+
+/// Other gateways authenticate with these filters, so a rule that has one is closed in every spelling.
+fn origin_of(rule: &RuleSpec, route: &Arc<Origin>) -> Arc<Origin> {
+    let mut all = rule
+        .backend_refs
+        .iter()
+        .flat_map(|one| &one.filters)
+        .chain(&rule.filters);
+    let mut origin = route.clone();
+    if let Some(filter) = all.find(|one| matches!(&*one.r#type, "ExternalAuth" | "ExtensionRef")) {
+        Arc::make_mut(&mut origin).policy.unenforced = Some(filter.r#type.as_str().into());
+    }
+    origin
+}
+
+fn not_permitted(namespace: &str, name: &str) -> Refusal {
+    let why = format!("No ReferenceGrant in the namespace {namespace} allows the Service {name}");
+    Refusal::new("RefNotPermitted", why)
 }
 
 /// `None` for no limit.
@@ -141,12 +201,13 @@ impl Translator<'_> {
         } else {
             &spec.matches
         };
-        let matches = matches
-            .iter()
-            .map(|one| Ok((self.path(one)?, self.conditions(one)?)));
-        let matches: Vec<_> = matches.collect::<Result<_, String>>()?;
-        let paths = Vec::from_iter(matches.iter().map(|(path, _)| path));
-        let (action, outcome) = match self.action(spec, &paths) {
+        let mut error = None;
+        let matches = Vec::from_iter(matches.iter().map(|one| self.widest_match(one, &mut error)));
+        if let Some(why) = error.take_if(|_| !self.options.protects(&self.origin.policy)) {
+            return Err(why);
+        }
+        let paths = Vec::from_iter(matches.iter().map(|(path, ..)| path));
+        let (action, outcome) = match error.map_or_else(|| self.action(spec, &paths), Err) {
             Ok(action) => (action, Ok(())),
             Err(why) => {
                 let backends = vec![failing("the route has an invalid rule; see its status")];
@@ -160,21 +221,56 @@ impl Translator<'_> {
             }
         };
         let action = Arc::new(action);
-        rules.extend(matches.into_iter().map(|(path, conditions)| {
+        rules.extend(matches.into_iter().map(|(path, conditions, extent)| {
             Arc::new(Rule {
                 origin: self.origin.clone(),
                 path,
                 conditions,
                 action: action.clone(),
-                extent: None,
+                extent,
             })
         }));
         outcome
     }
 
+    /// Translates a match, with its [`Rule::extent`]. An invalid part sets `error`, and the result covers all that it could match.
+    fn widest_match(
+        &mut self,
+        spec: &MatchSpec,
+        error: &mut Option<String>,
+    ) -> (PathMatch, Conditions, Option<(String, Extent)>) {
+        let (path, conditions) = (self.path(spec), self.conditions(spec));
+        let why = path.as_ref().err().or(conditions.as_ref().err()).cloned();
+        let text = extent::text(spec);
+        let extent = match &path {
+            _ if !self.options.protects(&self.origin.policy) => None,
+            Ok(path) => extent::of_valid(path),
+            Err(_) => Some(extent::of_invalid(&text)),
+        };
+        if (why.is_some() && self.options.protects(&self.origin.policy))
+            || matches!(extent, Some((_, Extent::Unknown)))
+        {
+            let suffix = if conditions.is_err() {
+                " with its conditions"
+            } else {
+                ""
+            };
+            self.unmatchable.push(format!("{text}{suffix}"));
+        }
+        *error = error.take().or(why);
+        (
+            path.unwrap_or(PathMatch::Exact(text)),
+            conditions.unwrap_or_default(),
+            extent,
+        )
+    }
+
     fn pattern(&mut self, text: &str) -> Result<Pattern, String> {
         self.patterns += 1;
-        let pattern = match self.patterns > PATTERNS_MAX {
+        let is_over_budget = self
+            .objects
+            .is_over_budget(self.origin.kind, &self.origin.precedence);
+        let pattern = match is_over_budget || self.patterns > PATTERNS_MAX {
             true => Err(BadPattern::TooMany),
             false => Pattern::whole(text),
         };
@@ -322,10 +418,7 @@ impl Translator<'_> {
                 "InvalidKind",
                 format!("The backend {name} must be a Service"),
             ),
-            _ if namespace != own && !is_granted() => Refusal::new(
-                "RefNotPermitted",
-                format!("No ReferenceGrant in the namespace {namespace} allows the Service {name}"),
-            ),
+            _ if namespace != own && !is_granted() => not_permitted(namespace, name),
             Some(Ok(port)) => {
                 let service = ServicePort {
                     namespace: namespace.into(),

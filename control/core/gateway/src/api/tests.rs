@@ -25,6 +25,10 @@ impl Objects for Cluster {
             .collect()
     }
 
+    fn is_isolated(&self) -> bool {
+        false
+    }
+
     fn labels(&self, namespace: &str) -> BTreeMap<String, String> {
         [("team".to_owned(), namespace.to_owned())].into()
     }
@@ -100,6 +104,16 @@ fn client_certificates_are_not_ignored() {
 }
 
 #[test]
+fn a_stored_gateway_with_a_protection_is_closed() {
+    let mut cluster = cluster(open());
+    cluster.gateway.metadata.annotations = parse(json!({"euston.dev/basic-auth-secret": "login"}));
+    assert_eq!(
+        cluster.gateway("infra", "public").unwrap().listeners[0].sockets,
+        []
+    );
+}
+
+#[test]
 fn only_an_address_from_the_pool_is_listened_on() {
     let mut cluster = cluster(open());
     cluster.gateway.status = json!({"addresses": [{"value": "127.0.0.1"}, {"value": "192.0.2.7"}]});
@@ -166,7 +180,7 @@ fn a_service_of_another_namespace_needs_a_grant() {
             "to": [{"group": "", "kind": "Service", "name": name}],
         }}))];
         let translation = translated(&route, &cluster);
-        let action = &translation.set.sockets[&Socket::HTTP][""][0].action;
+        let action = &translation.rules.set.sockets[&Socket::HTTP][""][0].action;
         assert_eq!(
             matches!(action.backends[0].target, Target::Service(_)),
             expect
@@ -187,7 +201,7 @@ fn an_invalid_filter_keeps_its_requests_and_an_invalid_match_drops_its_rule() {
         rule(json!({"value": "/good"}), json!([])),
     ]}));
     let translation = translated(&route, &cluster(open()));
-    let rules = translation.set.sockets[&Socket::HTTP][""]
+    let rules = translation.rules.set.sockets[&Socket::HTTP][""]
         .iter()
         .map(|rule| {
             (

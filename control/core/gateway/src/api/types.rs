@@ -263,8 +263,13 @@ impl ParentRef {
 impl ReferenceGrant {
     /// Whether objects of a kind and a namespace may refer to the object of the core group with this kind and name.
     pub fn allows(&self, (kind, namespace): (&str, &str), (to, name): (&str, &str)) -> bool {
+        let group = if kind == Kind::Ingress.name() {
+            "networking.k8s.io"
+        } else {
+            GROUP
+        };
         let is_from = |from: &Reference| {
-            from.group.as_deref() == Some(GROUP)
+            from.group.as_deref() == Some(group)
                 && from.kind.as_deref() == Some(kind)
                 && from.namespace.as_deref() == Some(namespace)
         };

@@ -2,6 +2,7 @@
 
 use super::gateway_api::{self, Gateways, View};
 use super::ingresses;
+use super::isolation::Isolation;
 use super::secrets::{Claim, Needs, SecretSync};
 use super::sockets::{self, SocketSync};
 use crate::configs::Subscription;
@@ -10,11 +11,12 @@ use ahash::{AHashMap, AHashSet};
 use euston_api::gateway::Reservations;
 use euston_api::ingress::class_of;
 use euston_client::{ChangeBatch, ObjectKey};
+use euston_gateway::annotations::{self, Defaults};
 use euston_gateway::api::{self, Route};
-use euston_gateway::model::{Kind, RouteSet, Socket};
+use euston_gateway::model::{Kind, Rules, Socket};
 use euston_gateway::{class, ingress};
 use euston_network::Routes;
-use euston_network::internal::RouteKey;
+use euston_network::internal::{RouteKey, update_routes};
 use k8s_openapi::Metadata;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use std::collections::BTreeMap;
@@ -28,13 +30,13 @@ use tokio_util::sync::CancellationToken;
 const CERTIFICATES_MAX: Duration = Duration::from_secs(2);
 const ROUTES: [Kind; 2] = [Kind::HttpRoute, Kind::GrpcRoute];
 
-/// What a translation depends on in its object: the UID, the generation and the annotations.
+/// What a translation depends on in its object: the UID, the generation, the annotations and the labels.
 type Version = (
     Option<String>,
     Option<i64>,
-    Option<BTreeMap<String, String>>,
+    [Option<BTreeMap<String, String>>; 2],
 );
-type Translated = (RouteSet, BTreeMap<Socket, Claim>);
+type Translated = (Rules, BTreeMap<Socket, Claim>);
 
 pub(super) struct GatewaySync {
     informers: Informers,
@@ -42,12 +44,17 @@ pub(super) struct GatewaySync {
     secrets: SecretSync,
     sockets: SocketSync,
     gateways: Gateways,
+    isolation: Isolation,
     /// The objects that have been translated. `None` if an object that they depend on has changed since.
     known: AHashMap<RouteKey, Option<Version>>,
 }
 
 fn version(meta: &ObjectMeta) -> Version {
-    (meta.uid.clone(), meta.generation, meta.annotations.clone())
+    (
+        meta.uid.clone(),
+        meta.generation,
+        [meta.annotations.clone(), meta.labels.clone()],
+    )
 }
 
 fn keys(kind: Kind, keys: impl IntoIterator<Item = ObjectKey>) -> Vec<RouteKey> {
@@ -83,13 +90,14 @@ impl GatewaySync {
         secrets: SecretSync,
         sockets: SocketSync,
     ) -> Self {
-        let (gateways, known) = Default::default();
+        let (gateways, isolation, known) = Default::default();
         Self {
             informers,
             routes,
             secrets,
             sockets,
             gateways,
+            isolation,
             known,
         }
     }
@@ -128,7 +136,7 @@ impl GatewaySync {
                 batch = classes.next() => { batch?; self.take_classes().await }
                 batch = gateway_classes.next() => { batch?; self.take_gateways(false).await }
                 batch = gateways.next() => { batch?; self.take_gateways(false).await }
-                batch = grants.next() => { batch?; self.take_gateways(true).await }
+                batch = grants.next() => { batch?; self.take_grants().await }
                 batch = namespaces.next() => self.take_namespaces(batch?).await,
                 secrets = renewed.next() => {
                     for key in secrets {
@@ -152,7 +160,28 @@ impl GatewaySync {
         self.secrets.reserve(&reservations);
         self.routes.reserve(reservations);
         self.routes.trust(class::trusted_proxies(classes()));
-        self.take_all(&[Kind::Ingress], |_| true).await;
+        let was_on = std::mem::replace(&mut self.isolation.is_on, class::isolates_teams(classes()));
+        let kinds: &[_] = match was_on == self.isolation.is_on {
+            true => &[Kind::Ingress],
+            false => &[Kind::Ingress, Kind::HttpRoute, Kind::GrpcRoute],
+        };
+        self.take_all(kinds, |_| true).await;
+    }
+
+    async fn take_grants(&mut self) {
+        self.take_gateways(true).await;
+        if self.isolation.is_on {
+            let mut all = self.informers.ingresses.list();
+            all.retain(|one| {
+                annotations::read(Kind::Ingress, &one.metadata, Defaults::Euston)
+                    .policy
+                    .external_auth
+                    .is_some()
+            });
+            let all = all_keys(Kind::Ingress, &all);
+            self.known.extend(all.iter().map(|key| (key.clone(), None)));
+            self.take(all).await;
+        }
     }
 
     /// Each new route changes its Gateway's status, so a route is translated again only if its listeners change or there
@@ -239,15 +268,22 @@ impl GatewaySync {
     }
 
     /// Passwords and certificates are requested before the rules that need them are served.
-    async fn take(&mut self, keys: Vec<RouteKey>) {
+    async fn take(&mut self, mut keys: Vec<RouteKey>) {
+        for namespace in AHashSet::from_iter(keys.iter().map(|key| key.1.clone())) {
+            for key in self.isolation.recount(&namespace, &self.informers) {
+                self.known.insert(key.clone(), None);
+                keys.push(key);
+            }
+        }
         let mut changes = Vec::new();
         for key in keys {
             consume_budget().await;
             let Some(translated) = self.translate(&key) else {
                 continue;
             };
-            let (set, claims) = translated.unzip();
-            let needs = set.as_ref().zip(claims).map(|(set, claims)| Needs {
+            let (rules, claims) = translated.unzip();
+            let set = rules.as_ref().map(|rules| &rules.set);
+            let needs = set.zip(claims).map(|(set, claims)| Needs {
                 created: set.origin.precedence.created,
                 claims,
                 passwords: set
@@ -259,10 +295,10 @@ impl GatewaySync {
             });
             self.secrets
                 .replace((key.0.name(), key.1.clone(), key.2.clone()), needs);
-            changes.push((key, set));
+            changes.push((key, rules));
         }
         if !changes.is_empty() {
-            self.routes.update(changes);
+            update_routes(&self.routes, changes);
         }
     }
 
@@ -276,10 +312,12 @@ impl GatewaySync {
                 let found = self.informers.ingresses.get(namespace, name);
                 self.note(key, found.as_ref().map(|one| &one.metadata))?;
                 Some(found.and_then(|one| {
-                    let defaults =
-                        class::defaults(&*self.informers.classes.get("", class_of(&one)?)?)?;
-                    let claims = [(Socket::HTTPS, ingresses::claim(&one))].into();
-                    Some((ingress::translate(&one, defaults)?, claims))
+                    let class =
+                        class_of(&one).and_then(|name| self.informers.classes.get("", name));
+                    let view = View(&self.gateways, &self.informers, &self.isolation);
+                    let rules = ingress::translate_in(&one, class.as_deref(), &view)?;
+                    let claim = class.map(|_| (Socket::HTTPS, ingresses::claim(&one)));
+                    Some((rules, claim.into_iter().collect()))
                 }))
             }
         }
@@ -291,12 +329,13 @@ impl GatewaySync {
         route: Option<Arc<impl Route>>,
     ) -> Option<Option<Translated>> {
         self.note(key, route.as_ref().map(|route| route.metadata()))?;
-        let view = View(&self.gateways, &self.informers);
+        let view = View(&self.gateways, &self.informers, &self.isolation);
         let translation = route
             .as_ref()
             .map(|route| api::translate(key.0, route.metadata(), route.spec(), &view));
-        let served = translation.filter(|one| !one.set.sockets.is_empty());
-        Some(served.map(|one| (one.set, gateway_api::route_claims(&one.parents))))
+        let served = translation
+            .filter(|one| !one.rules.set.sockets.is_empty() || !one.rules.detached.is_empty());
+        Some(served.map(|one| (one.rules, gateway_api::route_claims(&one.parents))))
     }
 
     /// Records an object's version; `None` if it is the known one.

@@ -1,10 +1,12 @@
 //! The Gateways that this node serves, and the certificates that they and their routes ask for. No I/O.
 
+use super::isolation::Isolation;
 use super::secrets::Claim;
 use crate::informers::Informers;
+use euston_api::gateway::Precedence;
 use euston_client::ObjectKey;
 use euston_gateway::api::{self, Listener, Objects, Parent, ReferenceGrant, Resolved};
-use euston_gateway::model::Socket;
+use euston_gateway::model::{Kind, Socket};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -39,7 +41,11 @@ pub(super) fn resolve(informers: &Informers, ports: [Option<u16>; 2]) -> Gateway
 }
 
 /// What routes are translated with.
-pub(super) struct View<'a>(pub(super) &'a Gateways, pub(super) &'a Informers);
+pub(super) struct View<'a>(
+    pub(super) &'a Gateways,
+    pub(super) &'a Informers,
+    pub(super) &'a Isolation,
+);
 
 impl Objects for View<'_> {
     fn gateway(&self, namespace: &str, name: &str) -> Option<Arc<Resolved>> {
@@ -48,6 +54,14 @@ impl Objects for View<'_> {
 
     fn grants(&self, namespace: &str) -> Vec<Arc<ReferenceGrant>> {
         self.1.grants.list_namespace(namespace)
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.2.is_on
+    }
+
+    fn is_over_budget(&self, kind: Kind, object: &Precedence) -> bool {
+        self.2.is_over_budget(kind, object)
     }
 
     fn labels(&self, namespace: &str) -> BTreeMap<String, String> {

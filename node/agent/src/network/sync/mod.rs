@@ -11,6 +11,7 @@ mod gateway;
 mod gateway_api;
 pub(crate) mod host_ports;
 mod ingresses;
+mod isolation;
 mod policies;
 mod secrets;
 pub(crate) mod services;

@@ -19,7 +19,7 @@ pub(super) fn refuse_source(origin: &Origin, client: IpAddr) -> Option<Response<
     let policy = &origin.policy;
     if let Some(key) = &policy.unenforced {
         let why = format!(
-            "the gateway cannot enforce the {}'s annotation {key}",
+            "the gateway cannot enforce the {}'s setting {key}",
             origin.kind.name()
         );
         return Some(plain(StatusCode::FORBIDDEN, &why));
