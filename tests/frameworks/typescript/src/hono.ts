@@ -13,6 +13,7 @@ import { marked } from "marked";
 import { log } from "wasi:logging/logging@0.1.0-draft";
 import { z } from "zod";
 import { total } from "./prices.ts";
+import { isAccepted } from "./verdicts.mjs";
 
 const SELF = "http://frameworks";
 const sleep = (milliseconds: number) => new Promise((done) => setTimeout(done, milliseconds));
@@ -120,6 +121,7 @@ app.post("/jose", async (c) => {
   const tokens = await Promise.all(privateKeys.map((key) => new jose.SignJWT({ sub: "guest" }).setProtectedHeader({ alg }).sign(key)));
   return c.json({ subjects: verified.map(({ payload }) => payload.sub), forged, tokens });
 });
+app.post("/verdict", async (c) => c.json(await isAccepted(await c.req.json())));
 app.post("/zod", async (c) => c.json(z.object({ email: z.email() }).safeParse(await c.req.json()).success));
 app.post("/marked", async (c) => c.html(await marked.parse(await c.req.text())));
 app.post("/mcp", async (c) => {

@@ -7,7 +7,8 @@ import { app } from "./hono.ts";
 const greeting = process.env.GREETING ?? "the default";
 const sandbox = `${Math.random()} ${crypto.randomUUID()}`;
 
-if (process.env.SERVER === "express") listen();
+const variables = { ...process.env };
+if (variables.SERVER === "express") listen();
 
 export default {
   fetch(request: Request, env: Record<string, string>, context: never): Response | Promise<Response> {

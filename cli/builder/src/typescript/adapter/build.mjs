@@ -27,7 +27,7 @@ async function build(entry) {
   const work = resolve(mkdtempSync(".euston/typescript-work-"));
   try {
     const wit = writeWit(join(work, "wit"), toolchain, bundled.interfaces);
-    const scripts = ["host.wit", "build/component.mjs", "build/bindings.mjs", "build/engine.mjs", "build/snapshot.mjs"].map((name) => readFileSync(join(ADAPTER, name)));
+    const scripts = ["host.wit", "build/component.mjs", "build/bindings.mjs", "build/engine.mjs", "build/factory.mjs", "build/snapshot.mjs"].map((name) => readFileSync(join(ADAPTER, name)));
     const inputs = digest(bundled.code, bundled.lines, variables.join(), toolchain, ...wit, ...scripts);
     if (readIfPresent(STAMP) !== inputs || !existsSync(join(OUTPUT, "app.wasm"))) {
       say(`compiling ${entry}`);

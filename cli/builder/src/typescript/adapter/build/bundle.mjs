@@ -2,6 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { extname, join, relative, resolve } from "node:path";
+import { openFactory } from "./factory.mjs";
 import { ADAPTER, readManifest } from "./install.mjs";
 import { builtinSource, packageName, VIEW_ENGINES, whyUnsupported } from "./modules.mjs";
 import { BuildError, warn } from "./report.mjs";
@@ -10,6 +11,8 @@ import { OWN_LOCATION, rewrite } from "./rewrite.mjs";
 /** @typedef {import("esbuild").Metafile["inputs"]} Inputs */
 /** @typedef {{ code: string, sources: string[], lines: string, inputs: Inputs, interfaces: string[], readers: Set<string> }} Bundle `readers` are the directories of packages that may read their own files. */
 
+/** The module that refers to the entry file and the view engines. */
+const APPLICATION = "euston:application";
 /** A WIT interface, such as `wasi:cli/environment@0.2.12`. */
 const INTERFACE = /^[a-z][\w-]*:[\w-]+\/[\w-]+@\d/;
 /** @type {Record<string, import("esbuild").Loader | undefined>} */
@@ -20,6 +23,12 @@ export function isOwn(path) {
   return !/(^|\/)node_modules\/|^[\w-]+:|^</.test(path) && !resolve(path).startsWith(ADAPTER);
 }
 
+/** A dynamic import makes the bundler wrap each module in a function, which can run during the build or in a sandbox. @param {string} entry */
+function applicationSource(entry) {
+  const engines = VIEW_ENGINES.filter((name) => name in (readManifest().dependencies ?? {}));
+  return `eustonApplication = { load: () => import(${JSON.stringify(entry)}), named: { ${engines.map((name) => `${name}: () => require("${name}")`).join(", ")} } };`;
+}
+
 /** @param {string} entry @param {string} toolchain @param {import("./rewrite.mjs").Tools} tools @param {Set<string>} readers @returns {import("esbuild").Plugin} */
 function plugin(entry, toolchain, tools, readers) {
   return {
@@ -27,6 +36,7 @@ function plugin(entry, toolchain, tools, readers) {
     setup(build) {
       build.onResolve({ filter: /^[^./#]|\.(node|wasm)$/ }, async ({ path, importer, namespace, kind, resolveDir, pluginData }) => {
         if (pluginData === "plain") return undefined;
+        if (path === APPLICATION) return { path: "application", namespace: "euston" };
         if (INTERFACE.test(path)) return { path, external: true };
         const builtin = builtinSource(path);
         if (builtin) {
@@ -50,6 +60,7 @@ function plugin(entry, toolchain, tools, readers) {
         // Packages often load others that are optional, so this fails only if it runs.
         return { path: reason ?? `Cannot find module '${path}'`, namespace: "unavailable" };
       });
+      build.onLoad({ filter: /^/, namespace: "euston" }, () => ({ contents: applicationSource(entry), resolveDir: process.cwd() }));
       build.onLoad({ filter: /^/, namespace: "node" }, ({ path }) => ({ contents: builtinSource(path)?.source, resolveDir: ADAPTER }));
       build.onLoad({ filter: /^/, namespace: "global" }, () => ({ contents: "module.exports = Object.assign(AbortController, { AbortController, AbortSignal });" }));
       build.onLoad({ filter: /^/, namespace: "unavailable" }, ({ path }) => ({
@@ -76,19 +87,18 @@ function describe({ text, location }) {
 /** The table that runtime/stack.ts reads. @param {number[][][]} mappings */
 function lineTable(mappings) {
   const isNewLine = (/** @type {number[]} */ segment, /** @type {number} */ index, /** @type {number[][]} */ all) => segment[2] !== all[index - 1]?.[2];
-  return mappings.map((segments) => segments.filter(isNewLine).map(([column, source, line]) => `${column},${source},${line + 1}`).join(" ")).join("\n");
+  return mappings.map((segments) => segments.filter(isNewLine).map(([column, source, line]) => `${column},${source},${line + 1}`).join(" "));
 }
 
 /** @param {string} entry An absolute path without links. @param {string} toolchain @param {(name: string) => Promise<any>} load @returns {Promise<Bundle>} */
 export async function bundle(entry, toolchain, load) {
   /** @type {[typeof import("esbuild"), typeof import("oxc-parser"), typeof import("regexpu-core"), typeof import("@jridgewell/sourcemap-codec")]} */
   const [esbuild, oxc, regexpu, codec] = await Promise.all([load("esbuild"), load("oxc-parser"), load("regexpu-core"), load("@jridgewell/sourcemap-codec")]);
-  const engines = VIEW_ENGINES.filter((name) => name in (readManifest().dependencies ?? {}));
-  // A dynamic import makes the bundler wrap each module in a function, which can run during the build or in a sandbox.
   const contents = `
     import { prepare } from ${JSON.stringify(join(ADAPTER, "runtime/main.ts"))};
     export { incomingHandler } from ${JSON.stringify(join(ADAPTER, "runtime/main.ts"))};
-    await prepare(() => import(${JSON.stringify(entry)}), { ${engines.map((name) => `${name}: () => require("${name}")`).join(", ")} });`;
+    import "${APPLICATION}";
+    await prepare();`;
   /** @type {Set<string>} */
   const readers = new Set();
   const result = await esbuild
@@ -121,10 +131,12 @@ export async function bundle(entry, toolchain, load) {
   const { sources, mappings } = /** @type {{ sources: string[], mappings: string }} */ (JSON.parse(map));
   const isAdapter = (/** @type {string} */ path) => /^[\w-]+:|^</.test(path) || [ADAPTER, toolchain].some((root) => resolve(path).startsWith(root));
   const imports = result.metafile.outputs["app.js"].imports.map(({ path }) => path);
+  // A module that throws must do so for each instance of its importer.
+  const isMoved = new Map(Object.keys(result.metafile.inputs).map((path) => [path, path === APPLICATION || path.startsWith("unavailable:") || !isAdapter(path)]));
+  const statements = oxc.parseSync("app.mjs", code).module.staticImports.map(({ start, end }) => [start, end]);
   return {
-    code,
+    ...openFactory(code, lineTable(codec.decode(mappings)), isMoved, statements),
     sources: sources.map(decodeURI).map((path) => (isAdapter(path) ? "euston:" : path)),
-    lines: lineTable(codec.decode(mappings)),
     inputs: result.metafile.inputs,
     readers,
     interfaces: [...new Set(imports.filter((path) => INTERFACE.test(path)))],

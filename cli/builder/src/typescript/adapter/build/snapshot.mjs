@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { packageLoaders } from "./bundle.mjs";
+import { closeFactory } from "./factory.mjs";
 import { ADAPTER } from "./install.mjs";
 import { BuildError, say } from "./report.mjs";
 
@@ -56,10 +57,7 @@ function attempt(directory, toolchain, source) {
 export function snapshot(directory, toolchain, bundle, variables) {
   const settings = JSON.stringify({ variables, sources: bundle.sources, lines: bundle.lines });
   /** @param {string[]} [preload] */
-  const run = (preload) => {
-    const loaders = preload ? `[${preload.map((name) => `() => ${name}()`).join(", ")}]` : "undefined";
-    return attempt(directory, toolchain, `${bundle.code}function eustonSettings() { return { ...${settings}, preload: ${loaders} }; }\n`);
-  };
+  const run = (preload) => attempt(directory, toolchain, `${closeFactory(bundle.code, preload)}function eustonSettings() { return ${settings}; }\n`);
 
   const { uses, output, failure } = run();
   // A missing variable may cause a failure that the deployment will not have, but not one of this kind.
@@ -70,6 +68,7 @@ export function snapshot(directory, toolchain, bundle, variables) {
 
   const reasons = new Map(uses.toReversed().map(({ what, where }) => [what, where ? `${what} (${where})` : what]));
   say(`the top level uses ${[...reasons.values()].toReversed().slice(0, 5).join(", ")}, so it runs when a sandbox starts, and not during the build`);
+  if (reasons.has("randomness")) say("each sandbox gets its own random values; a key that signs sessions or tokens must come from a variable");
   for (const preload of [packageLoaders(bundle, uses.map(({ module }) => module)), []]) {
     const report = run(preload);
     if (!report.failure && report.uses.length === 0) return;

@@ -1,46 +1,15 @@
-// The hashes, key derivation and randomness of `node:crypto`. unenv supplies errors for the rest.
+// `node:crypto`: hashes, key derivation, randomness, keys and verification. unenv supplies errors for the rest.
 
 import { hmac } from "@noble/hashes/hmac.js";
-import { md5, sha1 } from "@noble/hashes/legacy.js";
 import { pbkdf2 } from "@noble/hashes/pbkdf2.js";
 import { scrypt } from "@noble/hashes/scrypt.js";
-import { sha224, sha256, sha384, sha512 } from "@noble/hashes/sha2.js";
-import type { CHash } from "@noble/hashes/utils.js";
 import upstream from "unenv/node/crypto";
+import { HASHES, hashNamed } from "./hashes.ts";
+import { bytesOf, createPrivateKey, createPublicKey, createSecretKey, type Data, KeyObject } from "./keys.ts";
+import { refuseToSign, Verify, verify } from "./signatures.ts";
 
-type Data = string | ArrayBuffer | ArrayBufferView | KeyObject;
-
-const HASHES: Record<string, CHash | undefined> = { md5, sha1, sha224, sha256, sha384, sha512 };
 /** The most that one call of `getRandomValues` fills. */
 const RANDOM_BYTES_MAX = 65_536;
-
-/** A secret key. Public keys work only with Web Crypto. */
-class KeyObject {
-  readonly type = "secret";
-  readonly #bytes: Buffer;
-
-  constructor(bytes: Uint8Array) {
-    this.#bytes = Buffer.from(bytes);
-  }
-
-  export(): Buffer {
-    return Buffer.from(this.#bytes);
-  }
-}
-
-function bytesOf(data: Data, encoding?: BufferEncoding): Uint8Array {
-  if (typeof data === "string") return Buffer.from(data, encoding);
-  if (data instanceof KeyObject) return data.export();
-  if (data instanceof ArrayBuffer) return new Uint8Array(data);
-  if (!ArrayBuffer.isView(data)) throw new TypeError(`expected a string or bytes, but got ${typeof data}`);
-  return new Uint8Array(data.buffer, data.byteOffset, data.byteLength);
-}
-
-function hashNamed(name: string): CHash {
-  const hash = HASHES[name.toLowerCase().replace(/^rsa-|-/g, "")];
-  if (!hash) throw new Error(`the hash ${name} is not supported`);
-  return hash;
-}
 
 class Hash {
   readonly #state: { update(bytes: Uint8Array): unknown; digest(): Uint8Array };
@@ -107,7 +76,14 @@ function withCallback(call: (...args: never[]) => unknown): (...args: unknown[])
 export default {
   ...upstream,
   KeyObject,
-  createSecretKey: (key: Data, encoding?: BufferEncoding) => new KeyObject(bytesOf(key, encoding)),
+  createSecretKey,
+  createPublicKey,
+  createPrivateKey,
+  Verify,
+  createVerify: (algorithm: string) => new Verify(algorithm),
+  verify: withCallback(verify),
+  createSign: refuseToSign,
+  sign: refuseToSign,
   createHash: (name: string) => new Hash(name),
   createHmac: (name: string, key: Data) => new Hash(name, bytesOf(key)),
   hash: (name: string, data: Data, encoding: BufferEncoding = "hex") => new Hash(name).update(data).digest(encoding),

@@ -5,7 +5,7 @@ import { Readable, Writable } from "node:stream";
 import upstream from "unenv/node/fs";
 import { getDirectories } from "wasi:filesystem/preopens@0.2.12";
 import type { Descriptor, DescriptorFlags, DescriptorType, OpenFlags } from "wasi:filesystem/types@0.2.12";
-import { needHost } from "../runtime/snapshot.ts";
+import { absentFiles, build, needHost } from "../runtime/snapshot.ts";
 
 type Path = string | URL;
 type Options = { encoding?: BufferEncoding | null; flag?: string; flags?: string; start?: number; end?: number; [name: string]: unknown };
@@ -38,8 +38,11 @@ function optionsOf(given?: Options | BufferEncoding | null): Options {
 function at<T>(path: Path, syscall: string, operation: (mount: Descriptor, relative: string) => T): T {
   const full = absolute(path);
   try {
-    // The image has none of these, so a package such as dotenv needs no host to learn that.
-    if (/^\/app\/(\.env|node_modules\/)/.test(full)) throw { payload: "no-entry" };
+    // A container rarely has these, so a package such as dotenv can stay in the snapshot.
+    if (build.isRunning && /^\/app\/(\.env|node_modules\/)/.test(full)) {
+      absentFiles.set(full, () => existsSync(full));
+      throw { payload: "no-entry" };
+    }
     needHost(`the file ${full}`);
     mounts ??= getDirectories().toSorted(([, a], [, b]) => b.length - a.length);
     const mount = mounts.find(([, root]) => root === "/" || `${full}/`.startsWith(`${root}/`));

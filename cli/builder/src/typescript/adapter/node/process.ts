@@ -1,26 +1,11 @@
 // `process`, with the container's environment.
 
 import { EventEmitter } from "events";
-import { getEnvironment } from "wasi:cli/environment@0.2.12";
+import { watchedVariables } from "../runtime/environment.ts";
 import { guarded, now } from "../runtime/loop.ts";
-import { settings } from "../runtime/settings.ts";
-import { build, noteUse } from "../runtime/snapshot.ts";
 
 const VERSION = "22.14.0";
 const resolved = Promise.resolve();
-// Without this default, Express sends stack traces to clients.
-const variables: Record<string, string | undefined> = { NODE_ENV: "production" };
-for (const name of settings.variables) variables[name] = undefined;
-
-function watch(name: string | symbol): void {
-  if (build.isRunning && typeof name === "string" && settings.variables.includes(name)) noteUse(`the variable ${name}`);
-}
-
-/** Called when a sandbox starts. */
-export function loadEnvironment(): void {
-  for (const [name, value] of getEnvironment()) variables[name] = value;
-  process.env = variables;
-}
 
 function output(fd: number, level: "log" | "error"): object {
   const write = (chunk: string | Uint8Array, ...rest: unknown[]): boolean => {
@@ -38,10 +23,7 @@ function hrtime([seconds, nanoseconds] = [0, 0]): [number, number] {
 }
 
 const process = Object.assign(new EventEmitter(), {
-  env: new Proxy(variables, {
-    get: (target, name) => (watch(name), Reflect.get(target, name)),
-    set: (target, name, value) => (watch(name), Reflect.set(target, name, String(value))),
-  }),
+  env: watchedVariables,
   argv: ["node", "/app"],
   execArgv: [],
   execPath: "node",

@@ -85,6 +85,10 @@ export function clearTimer(timer: unknown): void {
   timers.delete(Number(timer));
 }
 
+export function clearTimers(): void {
+  timers.clear();
+}
+
 export function hasTimers(): boolean {
   return timers.size > 0;
 }

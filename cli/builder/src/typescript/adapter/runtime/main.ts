@@ -2,12 +2,13 @@
 
 import "./globals.ts";
 import type { IncomingRequest, ResponseOutparam } from "wasi:http/types@0.2.12";
-import { loadEnvironment } from "../node/process.ts";
+import process from "../node/process.ts";
+import { addVariables, containerVariables, resetVariables, wasUsedInBuild } from "./environment.ts";
 import { current, Exchange, type Fetch, fromFetch, type Handler } from "./exchange.ts";
 import { engineConsole } from "./globals.ts";
 import { beginRequest, drain, endRequest, hasTimers, logUncaught, runUntil } from "./loop.ts";
-import { settings } from "./settings.ts";
-import { build } from "./snapshot.ts";
+import { checkpoint } from "./rewind.ts";
+import { absentFiles, build } from "./snapshot.ts";
 import { formatFrames, framesOf } from "./stack.ts";
 
 /** How long work that was not passed to `waitUntil` may continue after the response. */
@@ -18,6 +19,18 @@ const NO_HANDLER = "the entry file starts no server and exports no application; 
 
 type Module = Record<string, unknown>;
 
+interface Modules {
+  load: () => Promise<Module>;
+  /** The packages that are required by a computed name. */
+  named: Record<string, () => unknown>;
+  /** Functions that each load a package. If set, only these run during the build, and the application starts in each sandbox. */
+  preload?: (() => unknown)[];
+}
+
+/** See build/factory.mjs. */
+declare function eustonModules(): Modules;
+
+const rewind = checkpoint();
 const startup: { load?: () => Promise<Module>; hasSettled?: boolean; failure?: { error: unknown } } = {};
 let hasWarned = false;
 
@@ -42,17 +55,25 @@ function start(): void {
     .then(() => (startup.hasSettled = true));
 }
 
-/** Runs during the build, and reports the outcome to it in a line of output. `named` has the packages that are required by a computed name. */
-export async function prepare(load: () => Promise<Module>, named: Record<string, () => unknown>): Promise<void> {
+/** Makes new instances of the project's and the packages' modules, without running them. */
+function instantiate(): Modules["preload"] {
+  const { load, named, preload } = eustonModules();
   const require = (name: string): unknown => {
     if (Object.hasOwn(named, name)) return named[name]();
     throw Object.assign(new Error(`Cannot find module '${name}', because the build bundles only modules with literal names`), { code: "MODULE_NOT_FOUND" });
   };
   Object.assign(globalThis, { require });
   startup.load = load;
-  if (settings.preload) {
+  startup.hasSettled = false;
+  return preload;
+}
+
+/** Runs during the build, and reports the outcome to it in a line of output. */
+export async function prepare(): Promise<void> {
+  const preload = instantiate();
+  if (preload) {
     try {
-      for (const loadPackage of settings.preload) await loadPackage();
+      for (const loadPackage of preload) await loadPackage();
     } catch (error) {
       startup.failure = { error };
     }
@@ -69,6 +90,18 @@ export async function prepare(load: () => Promise<Module>, named: Record<string,
   engineConsole.log(`euston-report:${JSON.stringify({ uses: build.uses, output: build.output, failure })}`);
   if (failure || build.uses.length > 0) throw new Error("the snapshot is discarded");
   build.output.length = 0;
+}
+
+/** Discards the snapshot's modules if they used a variable or a file that the container has and the build had not. */
+function resume(): void {
+  build.isRunning = false;
+  const variables = containerVariables();
+  if (variables.some(([name]) => wasUsedInBuild(name)) || [...absentFiles.values()].some((exists) => exists())) {
+    rewind();
+    resetVariables();
+    instantiate();
+  }
+  process.env = addVariables(variables);
 }
 
 async function startInSandbox(): Promise<void> {
@@ -94,8 +127,7 @@ export const incomingHandler = {
   async handle(incoming: IncomingRequest, out: ResponseOutparam): Promise<void> {
     const exchange = (current.exchange = new Exchange(incoming, out));
     if (build.isRunning) {
-      build.isRunning = false;
-      loadEnvironment();
+      resume();
       if (startup.load) await startInSandbox();
     }
     if (startup.failure) {

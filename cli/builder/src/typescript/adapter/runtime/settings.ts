@@ -3,8 +3,6 @@
 export interface Settings {
   /** The names of the variables that the deployment sets. */
   variables: string[];
-  /** Functions that each load a package. If set, only these run during the build, and the application starts in each sandbox. */
-  preload?: (() => unknown)[];
   /** The files of the bundle. */
   sources: string[];
   /** A line for each line of the bundle, with `COLUMN,SOURCE,LINE` wherever the source line changes, separated by spaces. */

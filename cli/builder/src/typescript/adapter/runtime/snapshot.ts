@@ -13,6 +13,9 @@ export interface Use {
 
 const USES_MAX = 100;
 
+/** For each file that the top level found absent, whether the container has it. */
+export const absentFiles = new Map<string, () => boolean>();
+
 export const build = { isRunning: true, uses: [] as Use[], output: [] as string[] };
 
 /** Records a use whose result during the build is discarded. */

@@ -25,9 +25,13 @@ export function framesOf(error: unknown): Frame[] {
   return frames;
 }
 
+export function isAdapter({ file }: Frame): boolean {
+  return file.startsWith(ADAPTER);
+}
+
 /** Lines such as `    at total (src/prices.ts:3)`, each after a line feed. */
 export function formatFrames(frames: Frame[]): string {
-  const shown = frames.filter(({ file }) => !file.startsWith(ADAPTER)).slice(0, FRAMES_MAX);
+  const shown = frames.filter((frame) => !isAdapter(frame)).slice(0, FRAMES_MAX);
   // The engine describes anonymous functions with paths such as `outer/<`.
   return shown.map(({ name, file, line }) => (/^[\w$.]+$/.test(name) ? `\n    at ${name} (${file}:${line})` : `\n    at ${file}:${line}`)).join("");
 }
