@@ -1,11 +1,14 @@
 //! The templates of Python and TypeScript, and the applications in tests/frameworks, are built by their adapters and deployed.
 
 mod python;
+mod settings;
 mod typescript;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+
+use euston_tests::wait::until;
 
 use crate::cluster::{Cluster, binary, finish};
 use crate::templates::{in_repository, offline};
@@ -127,6 +130,19 @@ impl Deployed {
             ("/other", &[], 404, ""),
         ]);
     }
+}
+
+fn body(app: &Deployed, path: &str) -> String {
+    let response = app.curl(path, &[]);
+    response.split_once("\r\n\r\n").unwrap().1.to_owned()
+}
+
+async fn until_body(app: &Deployed, path: &str, is_expected: impl Fn(&str) -> bool) {
+    until(path, || async {
+        let body = body(app, path);
+        is_expected(&body).then_some(()).ok_or(body)
+    })
+    .await;
 }
 
 fn output(command: &mut Command) -> Output {

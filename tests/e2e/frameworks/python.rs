@@ -44,7 +44,11 @@ async fn the_python_template_runs_and_its_top_level_gets_variables() {
         "--sandbox-requests=1",
     ];
     let app = project.deploy(&cluster, &flags);
-    for warning in ["reads SECRET_KEY", "opens the database"] {
+    for warning in [
+        "reads SECRET_KEY",
+        "generates a random value",
+        "opens the database",
+    ] {
         assert!(app.stderr.contains(warning), "{}", app.stderr);
     }
     app.check_template_routes();

@@ -2,7 +2,7 @@ use std::fs;
 
 use euston_tests::wait::until;
 
-use super::{Deployed, Project, succeed};
+use super::{Deployed, Project, body, succeed, until_body};
 use crate::cluster::Cluster;
 
 type Case = (&'static str, &'static [&'static str], u16, &'static str);
@@ -76,19 +76,6 @@ const EXPRESS: &[Case] = &[
     ("/missing", &[], 404, "Cannot GET /missing"),
 ];
 
-fn body(app: &Deployed, path: &str) -> String {
-    let response = app.curl(path, &[]);
-    response.split_once("\r\n\r\n").unwrap().1.to_owned()
-}
-
-async fn until_body(app: &Deployed, path: &str, is_expected: impl Fn(&str) -> bool) {
-    until(path, || async {
-        let body = body(app, path);
-        is_expected(&body).then_some(()).ok_or(body)
-    })
-    .await;
-}
-
 /// The body is larger than the host's buffers, so the guest must read and write at the same time.
 fn check_echo(project: &Project, app: &Deployed, path: &str, header: &str) {
     let body = String::from_iter((0..400_000).map(|number| format!("{number:06}")));
@@ -127,6 +114,11 @@ async fn hono_express_and_common_packages_run_unchanged() {
     let cluster = Cluster::start(&[]);
     let app = project.deploy(&cluster, &["--node-port", "31841"]);
     assert!(app.stderr.contains("the variable GREETING (src/index.ts:"));
+    assert!(
+        app.stderr.contains("the list of variables (src/index.ts:"),
+        "{}",
+        app.stderr
+    );
     assert!(!project.path.join("package-lock.json").exists());
     app.check(FETCH);
     let sandbox = body(&app, "/sandbox");
@@ -142,6 +134,7 @@ async fn hono_express_and_common_packages_run_unchanged() {
     until_body(&app, "/sql/count/later", |body| body == "1").await;
     until_body(&app, "/served", |count| count == "3").await;
     succeed(project.command("node").args(["tokens.mjs", &app.url]));
+    succeed(project.command("node").args(["public-keys.mjs", &app.url]));
     let shares_nothing = |other: &str| other.split(' ').all(|part| !sandbox.contains(part));
     until_body(&app, "/sandbox", shares_nothing).await;
     assert_eq!(body(&app, "/sql/count/interval"), "0");

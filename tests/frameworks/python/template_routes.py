@@ -14,8 +14,8 @@ from app import app
 from euston import db, kv
 
 SECRET_KEY = os.environ["SECRET_KEY"]
-db.connect().execute("CREATE TABLE IF NOT EXISTS started (id)")
 FIRST_NUMBER = random.getrandbits(64)
+db.connect().execute("CREATE TABLE IF NOT EXISTS started (id)")
 
 
 @app.get("/secret")

@@ -7,7 +7,7 @@ use euston_tests::wait::until;
 
 use super::{CHUNKED, DIGEST, check_stream, million, serve_https};
 use crate::cluster::Cluster;
-use crate::frameworks::{Deployed, Project};
+use crate::frameworks::{Deployed, Project, settings, until_body};
 
 const JSON: &str = "-Hcontent-type:application/json";
 
@@ -38,6 +38,22 @@ async fn python_frameworks_and_libraries_run_unchanged() {
         let read = || async { has(project.stdout(&cluster, &["app", "logs", "my-app"]), part) };
         until(&format!("the log has {part:?}"), read).await;
     }
+    app.check(&[("/flask/der-secret", &[], 200, "asymmetric key")]);
+
+    // Sandboxes now discard the snapshot's imports.
+    let variable = serde_json::json!({"name": "SECRET_KEY", "value": "hidden"});
+    settings::set(&cluster, "env", variable).await;
+    until_body(&app, "/flask/django-key", |key| key == "hidden").await;
+    app.check(&[
+        (
+            "/orders",
+            &[JSON, "-d", r#"{"name": 1}"#],
+            422,
+            "string_type",
+        ),
+        ("POST /items/kept", &[], 409, "duplicate"),
+        ("/httpx/post", &[], 200, DIGEST),
+    ]);
 }
 
 #[rustfmt::skip]

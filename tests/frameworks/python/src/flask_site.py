@@ -6,6 +6,7 @@ import urllib.error
 import urllib.request
 import zoneinfo
 
+import django.conf
 import flask
 import httpx
 import jwt
@@ -83,3 +84,17 @@ def call(client):
 @app.get("/post")
 def post():
     return requests.post("http://my-app/digest", data=iter([b"x" * 500_000] * 2), timeout=60).text
+
+
+@app.get("/django-key")
+def django_key() -> str:
+    return django.conf.settings.SECRET_KEY
+
+
+@app.get("/der-secret")
+def der_secret() -> str:
+    ed25519 = bytes.fromhex("302a300506032b6570032100") + bytes(32)
+    try:
+        return jwt.encode({}, ed25519)
+    except jwt.InvalidKeyError as error:
+        return str(error)

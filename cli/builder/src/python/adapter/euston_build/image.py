@@ -126,7 +126,11 @@ def snapshot(toolchain: Toolchain, task: dict[str, Any], listing: Listing, base:
         if previous.get("digest") != digest:
             say("Importing only its packages")
             stamp.unlink(missing_ok=True)
-            previous = {"digest": digest, "warnings": run({"preload": report["preload"]})["warnings"]}
+            # A run that meets an obstacle reports fewer modules, and one without modules meets none.
+            for is_last in (False, False, True):
+                if not report.get("done"):
+                    report = run({"preload": [] if is_last else report["preload"]})
+            previous = {"digest": digest, "warnings": report["warnings"]}
             shutil.copy(BUILD / "app.wasm", kept)
             stamp.write_text(json.dumps(previous))
         shutil.copy(kept, BUILD / "app.wasm")

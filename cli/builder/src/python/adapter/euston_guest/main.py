@@ -28,11 +28,10 @@ class HttpHandler(exports.HttpHandler):
         return lambda call: self.begin(request, call)
 
     def begin(self, request: Any, call: Call) -> None:
-        context = SNAPSHOT.application.context
         if self.starting is None:
             SNAPSHOT.resume()
             self.starting = LOOP.create_task(SNAPSHOT.application.start())
-        context.copy().run(self.spawn, HostExchange(request, call))
+        SNAPSHOT.application.context.copy().run(self.spawn, HostExchange(request, call))
 
     def spawn(self, exchange: HostExchange) -> None:
         REQUEST.set(exchange.call)

@@ -1,7 +1,8 @@
 """The build's steps inside the guest. componentize-py then takes a snapshot of the interpreter's memory.
 
 The snapshot has the imported application if its top-level code needs nothing from a sandbox. Otherwise the
-report lists the packages that it imports, and a second run takes a snapshot of only those.
+report lists the packages that it imports, and a second run takes a snapshot of only those. A sandbox discards
+either kind of import if that used a variable or a file that is different in its container.
 """
 
 import ast
@@ -23,11 +24,16 @@ from typing import Any
 
 from . import phase, survey, warmup
 from .application import Application, EntryError
+from .inputs import Inputs
+from .inputs.randomness import DRAWS
+from .rewind import Checkpoint, forget
 
 # The mounts of euston_build.component.
 PROJECT, PACKAGES, ADAPTER, EXCHANGE, LIBRARY = Path("/0"), Path("/1"), Path("/2"), Path("/4"), Path("/python")
 UNUSED_LIBRARY = ("__pycache__", "test", "idlelib", "tkinter", "turtledemo", "ensurepip", "venv", "pydoc_data", "config-*")
 OUTPUT_CHARACTERS_MAX = 2000
+OBSTACLES_SHOWN_MAX = 8
+DEFAULTS = {"HOME": "/tmp"}
 DEFERRAL = "So each sandbox imports the project when it starts, which delays its first request"
 
 Report = dict[str, Any]
@@ -40,12 +46,19 @@ class Snapshot:
     application: Application
     # The variables that top-level code has set, which componentize-py deletes.
     defaults: dict[str, str] = field(default_factory=dict)
-    # The variables that top-level code has read, and that the deployment did not set.
-    assumed_unset: set[str] = field(default_factory=set)
+    inputs: Inputs = field(init=False)
+    before_imports: Checkpoint = field(init=False)
 
     def resume(self) -> None:
-        for name in sorted(self.assumed_unset & os.environ.keys()):
-            phase.warn(f"{name} is set, but the application read it during the build; set it with `euston deploy`")
+        self.inputs.randomness.reseed()
+        if differences := self.inputs.differences():
+            phase.warn(
+                f"top-level code uses {', '.join(differences)}, which the build did not have. So each sandbox imports the project and "
+                "its packages again, which delays its first request. It is faster to set variables with `euston deploy`, and to read files in a handler"
+            )
+            self.before_imports.rewind()
+            self.application = Application(self.application.module, self.application.attribute)
+            self.defaults = DEFAULTS
         for name, value in self.defaults.items():
             os.environ.setdefault(name, value)
         sys.argv[:] = sys.argv or [self.application.module]
@@ -102,19 +115,19 @@ def load(task: dict[str, Any], snapshot: Snapshot) -> Report:
     importlib.invalidate_caches()
     os.chdir(PROJECT)
     os.environ.clear()
-    os.environ["HOME"] = tempfile.tempdir = "/tmp"
+    os.environ.update(DEFAULTS)
+    tempfile.tempdir = "/tmp"
     survey.guard_sockets()
-    if "preload" in task:
-        report = load_packages(task)
-    else:
-        report = load_project(task, snapshot)
+    snapshot.before_imports = Checkpoint()
+    snapshot.inputs = Inputs(task["variables"], task["added_files"], has_placeholders="preload" not in task)
+    report = load_packages(task["preload"], snapshot.inputs) if "preload" in task else load_project(task, snapshot)
     snapshot.defaults = dict(os.environ)
     return report
 
 
 def load_project(task: dict[str, Any], snapshot: Snapshot) -> Report:
     failure: BaseException | None = None
-    with survey.watch_environment(task["variables"], has_placeholders=True) as reads:
+    with snapshot.inputs.watch():
         try:
             app = snapshot.application.load().app
             snapshot.application.context.run(warmup.warm_application, app)
@@ -122,43 +135,52 @@ def load_project(task: dict[str, Any], snapshot: Snapshot) -> Report:
             failure = error
         warmup.warm_packages()
 
-    by_line: dict[str, list[str]] = {}
-    for name, line in reads.configured.items():
-        by_line.setdefault(line, []).append(name)
-    obstacles = [f"{line} reads {', '.join(names)}" for line, names in by_line.items()] + phase.obstacles[:1]
+    obstacles = phase.obstacles[:1] + snapshot.inputs.take_obstacles()
     if failure and (path := missing_path(failure, task["added_files"])):
         obstacles.append(f"it uses {path}")
     if not failure:
         obstacles += [f"it keeps {name} open" for name in survey.open_files()]
-    # After an obstacle, a failure may be due to a placeholder.
-    if failure and (not obstacles or is_certain(failure)):
+    draws = [obstacle for obstacle in obstacles if obstacle.endswith(DRAWS)]
+    # After any other obstacle, a failure may be due to a placeholder.
+    if failure and (obstacles == draws or is_certain(failure)):
         return {"error": describe(failure)}
     if not obstacles:
-        snapshot.assumed_unset = reads.others
         return {"done": True}
 
-    phase.warn(f"top-level code needs what the build does not have: {'; '.join(obstacles)}. {DEFERRAL}")
+    phase.warn(f"top-level code needs what the build does not have: {'; '.join(obstacles[:OBSTACLES_SHOWN_MAX])}. {DEFERRAL}")
+    if draws:
+        phase.warn("each sandbox gets its own random values; a key that signs sessions or tokens must come from a variable")
     files = {name: str(getattr(module, "__file__", None) or "") for name, module in list(sys.modules.items())}
     names = [name for name, file in files.items() if file.startswith(("/1/", "/2/", "/python/"))]
     names += imported_by_project() if failure else []
-    return {"preload": [name for name in names if name.partition(".")[0] not in reads.packages]}
+    return {"preload": names}
 
 
-def load_packages(task: dict[str, Any]) -> Report:
+def load_packages(names: list[str], inputs: Inputs) -> Report:
+    """If the import of some modules depends on the container, the report lists the others for another run."""
     # The project must not get into the snapshot, but its modules still hide those of the same name.
     path = sys.path[:]
     own = {module.name for module in pkgutil.iter_modules(path[: path.index(str(LIBRARY))])}
     sys.path[:] = map(str, [LIBRARY, PACKAGES, ADAPTER])
-    for name in task["preload"]:
-        if name not in sys.modules and name.partition(".")[0] not in own:
-            with survey.watch_environment(task["variables"], has_placeholders=False) as reads:
+    excluded: tuple[str, ...] = ()
+    # Parents come first, so that the modules of an excluded package are not tried.
+    parts = [name.split(".") for name in names if name.partition(".")[0] not in own]
+    names = list(dict.fromkeys(".".join(one[: end + 1]) for one in parts for end in range(len(one))))
+    with inputs.watch():
+        for name in names:
+            if name not in sys.modules and not f"{name}.".startswith(excluded):
+                before = set(sys.modules)
                 with contextlib.suppress(Exception, phase.NeedsSandbox):
                     importlib.import_module(name)
-            for variable, line in reads.configured.items() if name in sys.modules else ():
-                phase.warn(f"{line} reads {variable} during the build, and does not get its value")
-    warmup.warm_packages()
+                if inputs.take_obstacles():
+                    excluded += (f"{name}.",)
+                    # The modules that import it then meet the same obstacle.
+                    forget(sys.modules.keys() - before)
+        warmup.warm_packages()
     sys.path[:] = path
-    return {"done": True}
+    if excluded:
+        return {"preload": [name for name in names if name in sys.modules and not f"{name}.".startswith(excluded)]}
+    return {"preload": []} if names and inputs.take_obstacles() else {"done": True}
 
 
 def imported_by_project() -> list[str]:

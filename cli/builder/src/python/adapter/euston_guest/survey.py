@@ -3,27 +3,13 @@
 import contextlib
 import gc
 import io
-import os
 import socket
 import sys
+import traceback
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from typing import Any
 
 from . import phase
-
-# Stands for a value while the build finds out which packages the project imports. It also parses as a number and a flag.
-PLACEHOLDER = "1"
-
-
-@dataclass
-class Reads:
-    # The configured variables that were read, and the first line that read each.
-    configured: dict[str, str] = field(default_factory=dict)
-    # Packages whose own top-level code read one.
-    packages: set[str] = field(default_factory=set)
-    # Other variables that the project asked for.
-    others: set[str] = field(default_factory=set)
 
 
 def importing_package() -> str | None:
@@ -32,41 +18,17 @@ def importing_package() -> str | None:
     while frame and frame.f_code.co_name != "<module>":
         frame = frame.f_back
     is_package = frame and frame.f_code.co_filename.startswith(("/1/", "/python/", "<frozen"))
-    return frame.f_globals["__name__"].partition(".")[0] if is_package else None
+    return frame.f_globals.get("__name__", "").partition(".")[0] if is_package else None
 
 
-@contextlib.contextmanager
-def watch_environment(configured: list[str], has_placeholders: bool) -> Iterator[Reads]:
-    reads = Reads()
-    environ: Any = os.environ
-    original = type(environ)
+def caller() -> str:
+    package = importing_package()
+    return f"the package {package}" if package else phase.project_line()
 
-    class Watched(original):  # type: ignore[misc,valid-type]
-        def __getitem__(self, name: str) -> Any:
-            package = importing_package()
-            if name in configured:
-                reads.configured.setdefault(name, f"the package {package}" if package else phase.project_line())
-                reads.packages.update([package] if package else [])
-                if has_placeholders and self.encodekey(name) not in self._data:
-                    return PLACEHOLDER
-            elif not package and self.encodekey(name) not in self._data:
-                reads.others.add(name)
-            return super().__getitem__(name)
 
-        def __iter__(self) -> Iterator[str]:
-            # As pydantic-settings does, to pick its variables afterwards.
-            names = list(super().__iter__())
-            if has_placeholders and not importing_package():
-                for name in configured:
-                    reads.configured.setdefault(name, phase.project_line())
-                names += [name for name in configured if name not in names]
-            return iter(names)
-
-    environ.__class__ = Watched
-    try:
-        yield reads
-    finally:
-        environ.__class__ = original
+def is_called_by(module: str, function: str) -> bool:
+    frames = traceback.walk_stack(sys._getframe())
+    return any(frame.f_code.co_name == function and frame.f_globals.get("__name__") == module for frame, _ in frames)
 
 
 def guard_sockets() -> None:
