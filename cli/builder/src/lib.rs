@@ -12,6 +12,7 @@ pub mod project;
 mod python;
 pub mod run;
 mod rust;
+pub mod server_code;
 mod site;
 pub mod template;
 pub mod toolchain;

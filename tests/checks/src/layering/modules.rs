@@ -140,7 +140,9 @@ fn the_builder_imports_only_lower_layers() {
         "cli/builder/src",
         &[
             &["init", "run", "template"],
-            &["project", "site"],
+            &["site"],
+            &["server_code"],
+            &["project"],
             &["adapter"],
             &["languages"],
             &["python", "rust", "typescript"],
