@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// The feature level of this program. It rises with every release that adds data or behaviour which older members cannot
 /// handle; such a feature waits for [`crate::Store::feature_level`].
-pub const FEATURE_LEVEL: u32 = 7;
+pub const FEATURE_LEVEL: u32 = 8;
 /// The level of the first release, which does not report one.
 pub(crate) const FEATURE_LEVEL_FIRST: u32 = 1;
 

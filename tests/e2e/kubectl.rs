@@ -41,6 +41,7 @@ mod life;
 mod objects;
 mod placing;
 mod project;
+mod protection;
 mod seldom;
 mod services;
 pub(crate) mod session;

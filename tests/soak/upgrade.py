@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
 """Upgrades three servers and two agents one at a time under load, as docs/operations/upgrades.md describes.
 
-Fails if a request or a write fails, an acknowledged write is lost, a bare pod is destroyed, or replicated data is on too
+Fails if a request or a write fails, an acknowledged write is lost, a bare pod is destroyed, a password is lost, or replicated data is on too
 early or off afterwards. It checks `euston status` as the soak run does. Needs root, iproute2, mkfs.ext4 and a C compiler.
 """
 
 import argparse
 import random
 import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -20,6 +21,7 @@ from fencing import Fencing
 from health import Health
 from load import Load, remove_from_rotation
 from network import isolate
+from private_upgrade import PrivateUpgrade
 from sqlite_upgrade import SqliteUpgrade
 from storage import StorageFaults
 
@@ -38,6 +40,9 @@ def tolerate_restart(cluster: Cluster, pod: str) -> None:
 def upgrade(old: Path, new: Path, directory: Path) -> None:
     cluster = Cluster(old, directory)
     sqlite = SqliteUpgrade(cluster, new)
+    # Releases before 0.3.0 have no passwords.
+    has_passwords = not subprocess.check_output([old, "--version"], text=True, timeout=30).split()[1].startswith(("0.1.", "0.2."))
+    private = PrivateUpgrade(cluster, old, new) if has_passwords else None
     fencing, load = Fencing(directory), Load(cluster)
     bank = Bank(cluster) if sqlite.had_replication else None
     health = Health(cluster, new, ["web", "ledger", "bank"] if bank else ["web", "ledger"])
@@ -58,8 +63,12 @@ def upgrade(old: Path, new: Path, directory: Path) -> None:
         sqlite.check(is_finished=machine is cluster.machines[-1])
         if bank is not None:
             bank.check()
+        if private is not None:
+            private.check()
         health.check()
         print(machine.name, dict(load.take_counts()))
+    if private is not None:
+        private.check_rollback()
     time.sleep(3)
     load.stop()
     load.check_writes()

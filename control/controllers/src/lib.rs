@@ -22,6 +22,7 @@ mod endpoints;
 mod endpointslice;
 mod error;
 mod eventing;
+mod exposure;
 mod failed_pods;
 mod garbage;
 mod gateway;

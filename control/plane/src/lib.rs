@@ -15,6 +15,7 @@ pub mod certificate;
 pub mod encryption;
 mod library_routes;
 mod plane;
+pub mod releases;
 pub mod server;
 
 pub use plane::{Config, Parts, Pki, Plane, open_registry};

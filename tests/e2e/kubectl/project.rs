@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, binary, finish, guest};
 use crate::web;
 
 /// `euston deploy` in `directory`, where it also looks for a running `euston dev`.
-fn command(directory: &Path, kubeconfig: &Path, flags: &str) -> Command {
+pub fn command(directory: &Path, kubeconfig: &Path, flags: &str) -> Command {
     let mut command = Command::new(binary());
     command
         .arg("deploy")
@@ -29,7 +29,7 @@ fn command(directory: &Path, kubeconfig: &Path, flags: &str) -> Command {
 }
 
 /// The result with `-o json`, or stderr.
-fn deploy(directory: &Path, cluster: &Cluster, flags: &str) -> Result<Value, String> {
+pub fn deploy(directory: &Path, cluster: &Cluster, flags: &str) -> Result<Value, String> {
     let mut command = command(directory, &cluster.kubeconfig(), flags);
     let out = finish(command.args(["-o", "json"]).spawn().unwrap(), flags);
     match out.status.success() {

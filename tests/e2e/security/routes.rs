@@ -34,6 +34,7 @@ use Open::{Account, Administrator, Anonymous, Node};
 /// The server's routes: methods, path, and access.
 const SERVER: &[(&str, &str, Open)] = &[
     ("GET", "/euston/v1/acme", Account),
+    ("GET", "/euston/v1/releases", Account),
     ("GET", "/euston/v1/alarms", Administrator),
     ("GET", "/euston/v1/backup", Administrator),
     ("GET HEAD PUT", "/euston/v1/blobs/sha256/HEX", Administrator),

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::model::{App, SPIN_APP, annotation, is_controlled_by};
 use crate::developer::deploy::RESTARTS;
 use crate::developer::deploy::json::{items, number, text};
+use crate::developer::deploy::progress::release_status;
 
 const VARIABLE_PREFIX: &str = "SPIN_VARIABLE_";
 
@@ -49,19 +50,26 @@ pub(super) fn images(template: &Value) -> Vec<&str> {
     containers.map(|one| text(&one["image"])).collect()
 }
 
+/// Whether the Deployment has another template, which has no revision because its protection cannot be written.
+fn is_blocked(app: &App, set: &Value) -> bool {
+    release_status(&app.workload).is_some_and(|status| status.problem.is_some())
+        && content(app, &set["spec"]["template"]) != content(app, app.template())
+}
+
 /// Newest first. `sets` may include those of other applications.
 pub(super) fn releases<'a>(app: &App, sets: &'a [Value]) -> Vec<Release<'a>> {
     let release = |set: &'a Value| {
         let revision = annotation(set, DEPLOYMENT_REVISION)?;
-        let state = if app.annotation(DEPLOYMENT_REVISION) == Some(revision) {
-            State::Current
-        } else if annotation(set, canary::STATE).is_some_and(canary::has_failed) {
-            State::FailedCheck
-        } else if annotation(set, ROLLED_BACK) == Some(revision) {
-            State::RolledBack
-        } else {
-            State::Earlier
-        };
+        let state =
+            if app.annotation(DEPLOYMENT_REVISION) == Some(revision) && !is_blocked(app, set) {
+                State::Current
+            } else if annotation(set, canary::STATE).is_some_and(canary::has_failed) {
+                State::FailedCheck
+            } else if annotation(set, ROLLED_BACK) == Some(revision) {
+                State::RolledBack
+            } else {
+                State::Earlier
+            };
         let revision = revision.parse().ok()?;
         Some(Release {
             revision,

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use euston_api::labels::{DEPLOYMENT_REVISION, ROLLED_BACK};
 use euston_api::scaling::REPLICAS_AWAKE;
+use euston_gateway::annotations::BASIC_AUTH_SECRET;
 use euston_images::{ImageClient, ImageError};
+use euston_release::{Exposure, Status};
 use serde_json::{Value, json};
 
 use super::args::RollbackArgs;
@@ -16,6 +18,7 @@ use super::session::{Session, bounded};
 use super::wait::{self, Outcome};
 use super::{health, lookup, status};
 use crate::common::output::{self, Format};
+use crate::developer::deploy::progress::release_status;
 use crate::developer::deploy::{Target, events};
 
 /// How often a Deployment is read until its controller has recorded the current template as a revision.
@@ -51,6 +54,7 @@ pub(super) async fn run(session: &Session, args: &RollbackArgs) -> anyhow::Resul
                 let subscribed =
                     Box::pin(events::wait_for_release(target, app.name(), release.set));
                 output::warnings(&bounded(subscribed).await?);
+                bounded(warn_of_authentication(target, app)).await?;
                 return report(session, app, release, &skipped);
             }
             Outcome::Crashed(why) => skipped.push(format!("revision {revision} crashes: {why}")),
@@ -58,6 +62,7 @@ pub(super) async fn run(session: &Session, args: &RollbackArgs) -> anyhow::Resul
     }
     if is_changed {
         bounded(switch(target, app, active, app.template())).await?;
+        bounded(warn_of_authentication(target, app)).await?;
     }
     ensure!(
         skipped.is_empty(),
@@ -70,6 +75,14 @@ pub(super) async fn run(session: &Session, args: &RollbackArgs) -> anyhow::Resul
         _ => "; --to selects any revision that `euston app status` lists",
     };
     bail!("{} has no earlier working release{hint}", app.id())
+}
+
+async fn warn_of_authentication(target: &Target, app: &App) -> anyhow::Result<()> {
+    let app = observed(target, lookup::refresh(target, app).await?).await?;
+    if release_status(&app.workload).is_some_and(|status| status.keeps_authentication) {
+        output::warnings(&[Status::kept_message(app.name())]);
+    }
+    Ok(())
 }
 
 fn check(app: &App) -> anyhow::Result<()> {
@@ -87,7 +100,10 @@ fn check(app: &App) -> anyhow::Result<()> {
 }
 
 async fn observed(target: &Target, mut app: App) -> anyhow::Result<App> {
-    while app.workload["status"]["observedGeneration"] != app.workload["metadata"]["generation"] {
+    while app.workload["status"]["observedGeneration"] != app.workload["metadata"]["generation"]
+        // The controller does not go on with a release whose protection it cannot write.
+        && release_status(&app.workload).is_none_or(|status| status.problem.is_none())
+    {
         tokio::time::sleep(POLL).await;
         app = lookup::refresh(target, &app).await?;
     }
@@ -120,6 +136,12 @@ async fn missing(target: &Target, app: &App, template: &Value) -> anyhow::Result
         if let Err(ImageError::NotFound { .. }) = registry.find("find image", image).await {
             return Ok(Some(format!("the image {image}")));
         }
+    }
+    let exposure = Exposure::of(&serde_json::from_value(template.clone())?)?.unwrap_or_default();
+    if let Some(secret) = exposure.gateway.get(BASIC_AUTH_SECRET)
+        && target.get("Secret", secret).await?.is_null()
+    {
+        return Ok(Some(id("Secret", secret)));
     }
     // A SpinApp keeps its present volumes.
     let variables = json!({"spec": {"containers": template["spec"]["containers"]}});
@@ -171,9 +193,9 @@ async fn switch(
         Ok(())
     };
     target.update(app.kind, app.name(), restore).await?;
-    // The Service of `euston deploy` has the number of the container's port.
+    // The Service of `euston deploy` has the number of the container's port. Servers of 0.3.0 do not update it.
     let port = &template["spec"]["containers"][0]["ports"][0]["containerPort"];
-    if app.is_deployed() && port.is_number() {
+    if app.is_deployed() && port.is_number() && release_status(&app.workload).is_none() {
         let service = target.get("Service", app.name()).await?;
         let current = &service["spec"]["ports"][0]["targetPort"];
         if app.is_selected_by(&service) && current.is_number() && current != port {

@@ -1,23 +1,25 @@
-//! Pushes the image and writes the objects. Nothing is written until the server has validated every object.
+//! Pushes the image and commits the release. Nothing is written until the server has validated the workload and what follows from it.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
+use euston_api::release::annotate;
 use euston_api::scaling::REPLICAS_AWAKE;
 use euston_builder::project::NAME_LABEL;
 use euston_data::names::APPLICATION_ANNOTATION;
 use euston_images::ImageClient;
+use euston_release::{Https, NodePort, RELEASE, REQUEST, Request, Stage, tls_secret};
 use euston_spin::BucketScope;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::args::DeployArgs;
 use super::data::Migrations;
 use super::json::{number, text};
-use super::manifests::{self, Choices, Https};
-use super::plan::Plan;
+use super::manifests::Release;
+use super::plan::{Plan, Workload};
 use super::target::Target;
 use super::variables::Setting;
-use super::{buckets, domains, events, gateway, migrate, removals, reset, url};
+use super::{buckets, domains, events, exposure, gateway, migrate, removals, reset, url};
 use crate::developer::db::client::why_disabled;
 use crate::developer::image::Source;
 
@@ -26,16 +28,17 @@ pub(super) struct Applied {
     pub(super) removed: Vec<String>,
     /// The Deployment before the change, or null.
     pub(super) previous: Value,
+    /// The workload after it.
+    pub(super) written: Value,
+    pub(super) exposure: exposure::Change,
     pub(super) events: Option<events::Changes>,
 }
 
-/// The objects that an earlier deployment created.
+/// The workloads that an earlier deployment created.
 #[derive(Default)]
 struct Existing {
     deployment: Value,
     job: Value,
-    service: Value,
-    ingress: Value,
     /// The kinds among them that are deleted.
     obsolete: Vec<&'static str>,
 }
@@ -51,18 +54,8 @@ impl Existing {
                 workload == "Deployment",
             ),
             ("Job", &mut existing.job, workload == "Job"),
-            (
-                "Service",
-                &mut existing.service,
-                plan.workload.port().is_some(),
-            ),
-            ("Ingress", &mut existing.ingress, !plan.domains.is_empty()),
         ] {
-            let object = match target.get(kind, name).await {
-                // A role may lack Ingresses.
-                Err(_) if kind == "Ingress" && !is_wanted => continue,
-                object => object?,
-            };
+            let object = target.get(kind, name).await?;
             if object["metadata"]["labels"][NAME_LABEL] != *name {
                 ensure!(
                     object.is_null() || !is_wanted,
@@ -110,8 +103,7 @@ pub(super) async fn run(
     let existing = Existing::read(target, plan).await?;
     check_references(target, args, plan).await?;
     let current = current_replicas(&existing.deployment).filter(|_| plan.workload.kind() != "Job");
-    let current_port = u16::try_from(url::node_port(&existing.service)).ok();
-    let current_port = current_port.filter(|port| *port != 0);
+    let objects = exposure::read(target, name).await?;
     let events =
         events::Changes::prepare(target, plan, args, &existing.deployment, warnings).await?;
     let is_protected = plan.workload.port().is_some()
@@ -129,7 +121,7 @@ pub(super) async fn run(
             "{path} stays protected; the first deployment after its backlog has drained opens it"
         ));
     }
-    let https = domains::prepare(target, plan, &existing.ingress).await?;
+    let https = domains::prepare(target, plan, &objects.ingress).await?;
     let wants_https = args
         .project
         .as_ref()
@@ -137,7 +129,7 @@ pub(super) async fn run(
     if wants_https && https == Https::Off && !plan.domains.is_empty() {
         warnings.push(format!(
             "gateway.https-only has no effect without a certificate; give the servers --acme-directory, or create the Secret {}, and deploy again",
-            manifests::tls_secret(name)
+            tls_secret(name)
         ));
     }
     if let Some(service) = gateway::auth_service(args, &target.namespace)
@@ -147,23 +139,41 @@ pub(super) async fn run(
             "every request gets 500 until the Service {service} of gateway.auth-url exists"
         ));
     }
-    let choices = Choices {
-        gateway: gateway::annotations(args, https != Https::Off, &existing.ingress),
+    let release = Release {
+        plan,
+        settings: args,
+        exposure: gateway::exposure(args, plan, https, &objects)?,
         draining_paths,
-        lists_events: events.is_some(),
+        events: events.as_ref().map(|_| events::declarations(plan, args)),
         replicas: args.replicas.or(current).unwrap_or(1).max(1),
-        node_port: args.node_port.or(current_port),
-        https,
         data: data_annotations(target, plan, existing.workload(), warnings).await?,
         scope: bucket_scope(target, args, plan, existing.workload(), warnings).await?,
     };
-    let objects = manifests::render(plan, args, &choices)?;
-    let mut validated = Value::Null;
-    for mut object in objects.iter().cloned() {
-        if existing.obsolete.contains(&text(&object["kind"])) {
-            object["metadata"]["name"] = format!("{name:.55}-dry-run").into();
-        }
-        validated = write(target, args, &object, true).await?;
+    let (mut workload, current_port) = (release.workload()?, objects.node_port());
+    let request = request(target, &release, current_port).await?;
+    let exposure = exposure::Change::prepare(
+        target,
+        name,
+        (&existing.deployment, objects),
+        (&workload, &request),
+    )
+    .await?;
+    if !exposure.is_derived
+        || exposure.is_empty()
+            && is_only_declared(target, args, &workload, &existing.deployment).await?
+    {
+        annotate(&mut workload["spec"]["template"], RELEASE, None);
+    }
+    if exposure.is_derived {
+        annotate(&mut workload, REQUEST, Some(&json!(request).to_string()));
+    }
+    let mut trial = workload.clone();
+    if existing.obsolete.contains(&plan.workload.kind()) {
+        trial["metadata"]["name"] = format!("{name:.55}-dry-run").into();
+    }
+    write(target, args, &trial, true).await?;
+    if let Some(secret) = release.secret() {
+        target.apply(&secret, true).await?;
     }
     if let Some(port) = args.node_port.filter(|port| Some(*port) != current_port) {
         url::ensure_free(target, port.into()).await?;
@@ -183,51 +193,76 @@ pub(super) async fn run(
     if let Some(events) = &events {
         events.begin(target, plan, &existing.deployment).await?;
     }
+    if let Some(secret) = release.secret() {
+        target.apply(&secret, false).await?;
+    }
+    let stage = match plan.workload {
+        Workload::Job => Stage::Complete,
+        // The check needs the Service to lead to the new pod's port.
+        _ if args.project.iter().any(|one| one.file.rollout_check) => Stage::Started,
+        _ => Stage::Starting,
+    };
+    exposure.advance(target, stage).await?;
     for kind in &existing.obsolete {
         target.delete(kind, name).await?;
     }
-    for object in &objects {
-        let written = write(target, args, object, false).await?;
-        if object["spec"]["type"] == "NodePort" && choices.node_port.is_none() {
-            url::avoid_conflict(target, written).await?;
-        }
-    }
-    let mut removed = removals::of_workload(existing.workload(), &validated);
-    let ingress = objects.iter().find(|object| object["kind"] == "Ingress");
-    let ingress = ingress.unwrap_or(&Value::Null);
-    removed.extend(removals::of_ingress(&existing.ingress, ingress));
-    let has_node_port = gateway::has_node_port(args, &choices.gateway);
-    removed.extend(
-        current_port
-            .filter(|_| !has_node_port)
-            .map(|port| format!("node port {port}")),
-    );
-    warnings.extend(removed.iter().map(|what| format!("removed the {what}")));
+    let written = write(target, args, &workload, false).await?;
     images.push_tag(&tag, source.package()).await?;
     Ok(Applied {
-        replicas: choices.replicas,
-        removed,
+        replicas: release.replicas,
+        removed: removals::of_workload(existing.workload(), &written),
+        written,
+        exposure,
         events,
         previous: existing.deployment,
     })
 }
 
-/// Creates or updates an object, and returns the result.
+async fn request(
+    target: &Target,
+    release: &Release<'_>,
+    current_port: Option<u16>,
+) -> anyhow::Result<Request> {
+    let is_new = release.exposure.node_port == NodePort::Any && current_port.is_none();
+    Ok(Request {
+        id: uuid::Uuid::new_v4().to_string(),
+        may_open: gateway::may_open(release.settings),
+        // Such a guest would get a later probe itself.
+        node_port: match release.plan.workload {
+            Workload::Tcp(_) if is_new => url::unused_port(target).await?,
+            _ => None,
+        },
+    })
+}
+
+/// Whether only the annotation would replace the pods of a Deployment that 0.3.0 created.
+async fn is_only_declared(
+    target: &Target,
+    args: &DeployArgs,
+    workload: &Value,
+    live: &Value,
+) -> anyhow::Result<bool> {
+    let template = &live["spec"]["template"];
+    if live.is_null() || template["metadata"]["annotations"][RELEASE].is_string() {
+        return Ok(false);
+    }
+    let mut without = workload.clone();
+    annotate(&mut without["spec"]["template"], RELEASE, None);
+    Ok(write(target, args, &without, true).await?["spec"]["template"] == *template)
+}
+
+/// Creates or updates the workload, and returns the result.
 async fn write(
     target: &Target,
     args: &DeployArgs,
-    object: &Value,
+    workload: &Value,
     dry_run: bool,
 ) -> anyhow::Result<Value> {
-    let live = match text(&object["kind"]) {
-        "Secret" | "Job" => Value::Null,
-        kind => target.get(kind, text(&object["metadata"]["name"])).await?,
-    };
-    if live.is_null() {
-        return target.apply(object, dry_run).await;
+    if workload["kind"] == "Job" {
+        return target.apply(workload, dry_run).await;
     }
-    let patch = reset::patch(object, &live, args.project.is_some());
-    target.merge(&patch, dry_run).await
+    let patch = |live: &Value| reset::patch(workload, live, args.project.is_some());
+    target.apply_or_merge(workload, patch, dry_run).await
 }
 
 async fn check_references(target: &Target, args: &DeployArgs, plan: &Plan) -> anyhow::Result<()> {

@@ -37,6 +37,9 @@ pub(crate) struct DeployArgs {
     /// Serve this host name through an Ingress, with HTTPS if the cluster has ACME; may be repeated
     #[arg(long, value_name = "HOST", value_parser = values::domain)]
     pub(super) domain: Vec<String>,
+    /// Remove the application's password or external authentication, which a deployment without a project otherwise keeps
+    #[arg(long)]
+    pub(super) public: bool,
     /// Number of pods [default: the current number, or 1]
     #[arg(long, value_parser = value_parser!(i32).range(1..))]
     pub(super) replicas: Option<i32>,

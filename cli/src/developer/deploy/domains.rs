@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use euston_api::ingress::TLS_ACME;
+use euston_release::{Https, tls_secret};
 use euston_tls::Certificate;
 use serde_json::Value;
 
 use super::json::{items, text};
-use super::manifests::{Https, tls_secret};
 use super::plan::Plan;
 use super::probe::{self, Peer};
 use super::target::Target;

@@ -1,31 +1,12 @@
-//! What `[gateway]` in `euston.toml` means for the Ingress and the Service. No I/O.
-
-use std::collections::BTreeMap;
+//! The domains, protections and node port of a release. No I/O.
 
 use anyhow::ensure;
-use euston_gateway::annotations::{
-    AUTH_URL, BASIC_AUTH_SECRET, CLIENT_RATE_LIMIT, FORCE_TLS, FROM_PROJECT, NGINX,
-    REQUEST_SIZE_LIMIT,
-};
+use euston_gateway::annotations::{AUTH_URL, BASIC_AUTH_SECRET, FORCE_TLS};
 use euston_gateway::policy::service_of_url;
-use serde_json::Value;
+use euston_release::{Exposure, Https, NodePort, Objects};
 
 use super::args::DeployArgs;
-use super::json::text;
-
-/// A node port would bypass these.
-const PROTECTIONS: [&str; 5] = [
-    BASIC_AUTH_SECRET,
-    AUTH_URL,
-    CLIENT_RATE_LIMIT,
-    REQUEST_SIZE_LIMIT,
-    FORCE_TLS,
-];
-
-/// The annotations that a project has set on an Ingress.
-pub(super) fn project_keys(ingress: &Value) -> impl Iterator<Item = &str> {
-    text(&ingress["metadata"]["annotations"][FROM_PROJECT]).split_terminator(',')
-}
+use super::plan::Plan;
 
 pub(super) fn password_secret(args: &DeployArgs) -> Option<&String> {
     args.project
@@ -63,63 +44,107 @@ pub(super) fn check(args: &DeployArgs) -> anyhow::Result<()> {
         annotations.is_empty() || !args.domain.is_empty(),
         "the settings in [gateway] apply to domains; add `domains` or --domain, such as app.localhost"
     );
-    ensure!(
-        args.node_port.is_none()
-            || ![BASIC_AUTH_SECRET, AUTH_URL]
-                .iter()
-                .any(|key| annotations.contains_key(key)),
-        "a node port would bypass the authentication in [gateway]; remove `node-port` or --node-port"
-    );
+    if [BASIC_AUTH_SECRET, AUTH_URL]
+        .iter()
+        .any(|key| annotations.contains_key(key))
+    {
+        ensure!(
+            args.node_port.is_none(),
+            "a node port would bypass the authentication in [gateway]; remove `node-port` or --node-port"
+        );
+        ensure!(
+            !args.public,
+            "--public contradicts the authentication in [gateway]; remove it there"
+        );
+    }
     Ok(())
 }
 
-/// The annotations of the Ingress. Without a project, those of the `existing` one stay.
-pub(super) fn annotations(
-    args: &DeployArgs,
-    has_certificate: bool,
-    existing: &Value,
-) -> BTreeMap<String, String> {
-    let mut all = BTreeMap::new();
-    if let Some(gateway) = args.project.as_ref().map(|one| &one.file.gateway) {
-        all.extend(
-            gateway
-                .annotations
-                .iter()
-                .map(|(key, value)| ((*key).to_owned(), value.clone())),
-        );
-        if gateway.https_only && has_certificate {
-            all.insert(FORCE_TLS.to_owned(), "true".to_owned());
-        }
-        // During an upgrade, an earlier node ignores Euston's annotations for authentication, but refuses requests for these.
-        if let Some(secret) = all.get(BASIC_AUTH_SECRET).cloned() {
-            all.extend([
-                (format!("{NGINX}auth-type"), "basic".to_owned()),
-                (format!("{NGINX}auth-secret"), secret),
-            ]);
-        }
-        all.extend(
-            all.get(AUTH_URL)
-                .map(|url| (format!("{NGINX}auth-url"), url.clone())),
-        );
-    } else if !args.domain.is_empty() {
-        let kept = |key: &str| {
-            Some((
-                key.to_owned(),
-                existing["metadata"]["annotations"][key]
-                    .as_str()?
-                    .to_owned(),
-            ))
-        };
-        all.extend(project_keys(existing).filter_map(kept));
-    }
-    if !all.is_empty() {
-        let keys = Vec::from_iter(all.keys().map(String::as_str)).join(",");
-        all.insert(FROM_PROJECT.to_owned(), keys);
-    }
-    all
+/// Whether the deployment may remove authentication.
+pub(super) fn may_open(args: &DeployArgs) -> bool {
+    args.public || args.project.is_some()
 }
 
-/// Whether the Service has a node port beside an Ingress with these annotations.
-pub(super) fn has_node_port(args: &DeployArgs, annotations: &BTreeMap<String, String>) -> bool {
-    args.node_port.is_some() || !PROTECTIONS.iter().any(|key| annotations.contains_key(*key))
+/// Without a project, the settings of the `present` objects stay.
+///
+/// # Errors
+/// If the flags would bypass or drop their authentication.
+pub(super) fn exposure(
+    args: &DeployArgs,
+    plan: &Plan,
+    https: Https,
+    present: &Objects,
+) -> anyhow::Result<Exposure> {
+    let (name, live) = (&plan.name, present.exposure());
+    let mut wanted = Exposure {
+        port: plan.workload.port(),
+        domains: plan.domains.clone(),
+        https,
+        ..Exposure::default()
+    };
+    if let Some(gateway) = args.project.as_ref().map(|one| &one.file.gateway) {
+        let all = gateway.annotations.iter();
+        wanted.gateway = all
+            .map(|(key, value)| ((*key).to_owned(), value.clone()))
+            .collect();
+        if gateway.https_only && https != Https::Off {
+            wanted
+                .gateway
+                .insert(FORCE_TLS.to_owned(), "true".to_owned());
+        }
+    } else if !args.public && wanted.keep_authentication(&live) {
+        ensure!(
+            wanted.port.is_some(),
+            "{name} has authentication, and this guest has no port; use --port, or --public to remove it"
+        );
+        ensure!(
+            args.node_port.is_none(),
+            "a node port would bypass the authentication of {name}; --public removes that"
+        );
+        wanted.gateway = live.gateway;
+    } else if !wanted.domains.is_empty() {
+        wanted.gateway = live.without_authentication().gateway;
+    }
+    ensure!(
+        !present.has_added_restriction() || (args.node_port.is_none() && !args.public),
+        "the Ingress {name} has a restriction that was added with kubectl, which rules out a node port and --public; \
+         remove it with `kubectl annotate ingress {name} KEY-`"
+    );
+    wanted.node_port = match args.node_port {
+        Some(number) => NodePort::Fixed(number),
+        None if wanted.port.is_none() || wanted.is_protected() => NodePort::Closed,
+        None => NodePort::Any,
+    };
+    Ok(wanted)
+}
+
+/// Where the `result` differs from what the flags and the project say.
+pub(super) fn warnings(args: &DeployArgs, plan: &Plan, result: &Exposure) -> Vec<String> {
+    let (name, mut all) = (&plan.name, Vec::new());
+    let is_own = args
+        .project
+        .iter()
+        .flat_map(|one| one.file.gateway.annotations.keys())
+        .any(|key| [BASIC_AUTH_SECRET, AUTH_URL].contains(key));
+    if result.authenticates() && !is_own {
+        let remedy = if may_open(args) {
+            "deploying again"
+        } else {
+            "--public"
+        };
+        all.push(format!(
+            "{name} keeps its authentication; {remedy} removes it"
+        ));
+    } else if result.port.is_some() && !result.is_protected() && !result.has_node_port() {
+        all.push(format!(
+            "{name} has no node port, because its Ingress or Service was restricted with kubectl"
+        ));
+    }
+    if plan.domains.is_empty() && !result.domains.is_empty() {
+        all.push(format!(
+            "{name} keeps its protected domain {}",
+            result.domains.join(", ")
+        ));
+    }
+    all
 }

@@ -1,19 +1,19 @@
-//! The Kubernetes objects for a plan. No I/O.
+//! A release, and the workload that records it. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use euston_api::canary::ROLLOUT_CHECK;
-use euston_api::ingress::TLS_ACME;
 use euston_api::keyvalue;
 use euston_api::labels::RESTART_ON_CONFIG_CHANGE;
-use euston_api::release::{DELIVERY_PATHS, EVENTS};
+use euston_api::release::{DELIVERY_PATHS, Declaration, EVENTS, RELEASE};
 use euston_api::scaling::{
     REPLICAS_MAX, REPLICAS_MIN, REQUESTS_AT_ONCE, REQUESTS_PER_POD, SANDBOX_REQUESTS,
     SCALE_TO_ZERO, SUBSCRIPTIONS,
 };
 use euston_builder::project::{File, NAME_LABEL};
 use euston_images::Digest;
+use euston_release::{Exposure, Https, Objects};
 use euston_spin::{BucketScope, RUNTIME_CONFIG_PATH};
 use serde_json::{Value, json};
 
@@ -25,188 +25,168 @@ use super::{buckets, events, gateway};
 const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
 const CONSUMER_GROUP: &str = "euston.dev/consumer-group";
 
-/// Where the certificate of the domains comes from.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Https {
-    Off,
-    /// The user provides [`tls_secret`].
-    Secret,
-    Acme,
-}
-
-pub(super) fn tls_secret(name: &str) -> String {
-    format!("{name}-tls")
-}
-
-/// What depends on the cluster or on the existing workload.
-pub(super) struct Choices {
+/// Everything that one write of the workload commits.
+pub(super) struct Release<'a> {
+    /// The program and its variables.
+    pub(super) plan: &'a Plan,
+    pub(super) settings: &'a DeployArgs,
     pub(super) replicas: i32,
-    pub(super) node_port: Option<u16>,
-    pub(super) https: Https,
-    /// The Ingress's annotations from `[gateway]`.
-    pub(super) gateway: BTreeMap<String, String>,
+    pub(super) exposure: Exposure,
     /// The pods' annotations for their data.
     pub(super) data: BTreeMap<String, String>,
     pub(super) scope: BucketScope,
-    /// Whether the template lists its subscriptions and schedules, even if it has none.
-    pub(super) lists_events: bool,
+    /// The subscriptions and schedules; `None` if the release leaves them alone.
+    pub(super) events: Option<Vec<Declaration>>,
     /// Protected in addition to the declared paths.
     pub(super) draining_paths: BTreeSet<String>,
 }
 
-/// The objects of a first deployment to a cluster with every feature.
+/// The objects of a first deployment to a cluster with every feature. They include the derived ones, which servers of 0.3.0 need.
 pub(super) fn plain(plan: &Plan, args: &DeployArgs) -> anyhow::Result<Vec<Value>> {
-    let choices = Choices {
+    let none = Objects::new(&plan.name, Value::Null, Value::Null);
+    let https = if plan.domains.is_empty() {
+        Https::Off
+    } else {
+        Https::Acme
+    };
+    let release = Release {
+        plan,
+        settings: args,
         replicas: args.replicas.unwrap_or(1),
-        node_port: args.node_port,
-        https: Https::Acme,
-        gateway: gateway::annotations(args, !plan.domains.is_empty(), &Value::Null),
-        lists_events: plan.events.is_some(),
+        exposure: gateway::exposure(args, plan, https, &none)?,
+        events: plan
+            .events
+            .as_ref()
+            .map(|_| events::declarations(plan, args)),
         draining_paths: BTreeSet::new(),
         data: plan.data.annotations.clone(),
         scope: args.bucket_scope.unwrap_or(BucketScope::Namespace),
     };
-    Ok([events::manifests(plan, args), render(plan, args, &choices)?].concat())
+    let Objects {
+        service, ingress, ..
+    } = none.with(&release.exposure, true, None);
+    let derived = [service, ingress].into_iter().filter(|one| !one.is_null());
+    let mut objects = events::manifests(plan, args);
+    objects.extend(release.secret());
+    objects.extend(derived.map(|one| release.in_namespace(one)));
+    objects.push(release.workload()?);
+    Ok(objects)
 }
 
-/// The objects in the order in which they are applied. The workload is last.
-pub(super) fn render(
-    plan: &Plan,
-    args: &DeployArgs,
-    choices: &Choices,
-) -> anyhow::Result<Vec<Value>> {
-    let (replicas, no_file) = (choices.replicas, File::default());
-    let file = args.project.as_ref().map_or(&no_file, |one| &one.file);
-    let selector = json!({NAME_LABEL: plan.name});
-    let labels = json!({NAME_LABEL: plan.name, "app": plan.name});
-    let object = |api_version: &str, kind: &str, name: &str, field: &str, content: Value| {
-        let mut metadata = json!({"name": name, "labels": labels});
-        if let Some(namespace) = &args.namespace {
-            metadata["namespace"] = json!(namespace);
+impl Release<'_> {
+    fn labels(&self) -> Value {
+        json!({NAME_LABEL: self.plan.name, "app": self.plan.name})
+    }
+
+    fn in_namespace(&self, mut object: Value) -> Value {
+        if let Some(namespace) = &self.settings.namespace {
+            object["metadata"]["namespace"] = json!(namespace);
         }
-        json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, field: content})
-    };
-    let mut objects = Vec::new();
-    let secrets = plan.secrets();
-    if !secrets.is_empty() {
+        object
+    }
+
+    fn object(
+        &self,
+        api_version: &str,
+        kind: &str,
+        name: &str,
+        field: &str,
+        content: &Value,
+    ) -> Value {
+        let metadata = json!({"name": name, "labels": self.labels()});
+        self.in_namespace(
+            json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, field: content}),
+        )
+    }
+
+    /// The generated Secret, which is written before the workload that names it.
+    pub(super) fn secret(&self) -> Option<Value> {
+        let secrets = Some(self.plan.secrets()).filter(|all| !all.is_empty())?;
         let data = (secrets.into_iter()).map(|(key, value)| (key, BASE64_STANDARD.encode(value)));
-        objects.push(object(
+        Some(self.object(
             "v1",
             "Secret",
-            &secret_name(plan),
+            &secret_name(self.plan),
             "data",
-            data.collect(),
-        ));
+            &data.collect(),
+        ))
     }
-    if let Some(number) = plan.workload.port() {
-        let mut port = json!({"protocol": "TCP", "port": number, "targetPort": number});
-        let has_node_port = gateway::has_node_port(args, &choices.gateway);
-        if let Some(node_port) = choices.node_port.filter(|_| has_node_port) {
-            port["nodePort"] = json!(node_port);
+
+    /// The Deployment or Job.
+    pub(super) fn workload(&self) -> anyhow::Result<Value> {
+        let (plan, args, replicas, no_file) =
+            (self.plan, self.settings, self.replicas, File::default());
+        let file = args.project.as_ref().map_or(&no_file, |one| &one.file);
+        let (selector, labels) = (json!({NAME_LABEL: plan.name}), self.labels());
+        let buckets = Vec::from_iter(plan.buckets.iter().cloned()).join(",");
+        let mut template = json!({
+            "metadata": {"labels": labels, "annotations": {keyvalue::ANNOTATION: buckets}},
+            "spec": pod_spec(plan, args, file),
+        });
+        for (key, value) in &self.data {
+            annotate(&mut template, key, Some(value));
         }
-        let kind = if has_node_port {
-            "NodePort"
+        annotate(&mut template, SANDBOX_REQUESTS, args.sandbox_requests);
+        let timeout = file.request_timeout.map(|limit| limit.as_secs());
+        annotate(&mut template, REQUEST_TIMEOUT, timeout);
+        annotate(&mut template, REQUESTS_AT_ONCE, file.requests_at_once);
+        let subjects = (!file.subjects.is_empty()).then(|| file.subjects.join(","));
+        annotate(&mut template, SUBSCRIPTIONS, subjects);
+        annotate(&mut template, CONSUMER_GROUP, file.consumer_group.as_ref());
+        annotate(&mut template, RELEASE, Some(json!(self.exposure)));
+        let declared = self.events.as_deref().unwrap_or_default();
+        let lists_events = self.events.is_some() && plan.workload != Workload::Job;
+        annotate(&mut template, EVENTS, lists_events.then(|| json!(declared)));
+        let paths = Vec::from_iter(
+            declared
+                .iter()
+                .map(|one| one.path.as_deref().unwrap_or("/"))
+                .chain(self.draining_paths.iter().map(String::as_str)),
+        );
+        let is_protected = file.protect_event_paths && !paths.is_empty();
+        annotate(
+            &mut template,
+            DELIVERY_PATHS,
+            is_protected.then(|| paths.join(" ")),
+        );
+        let mut workload = if plan.workload == Workload::Job {
+            template["spec"]["restartPolicy"] = json!("Never");
+            let spec = json!({"completions": replicas, "parallelism": replicas, "backoffLimit": 0, "template": template});
+            self.object("batch/v1", "Job", &plan.name, "spec", &spec)
         } else {
-            "ClusterIP"
+            // A version that does not start must not take capacity from the one that serves.
+            let strategy = json!({"rollingUpdate": {"maxSurge": "100%", "maxUnavailable": 0}});
+            let spec = json!({"replicas": replicas, "selector": {"matchLabels": selector}, "strategy": strategy, "template": template});
+            self.object("apps/v1", "Deployment", &plan.name, "spec", &spec)
         };
-        let spec = json!({"type": kind, "selector": selector, "ports": [port]});
-        objects.push(object("v1", "Service", &plan.name, "spec", spec));
-        if !plan.domains.is_empty() {
-            let spec = ingress_spec(plan, number, choices.https);
-            let mut ingress = object("networking.k8s.io/v1", "Ingress", &plan.name, "spec", spec);
-            annotate(
-                &mut ingress,
-                TLS_ACME,
-                (choices.https == Https::Acme).then_some(true),
-            );
-            for (key, value) in &choices.gateway {
-                annotate(&mut ingress, key, Some(value));
-            }
-            objects.push(ingress);
-        }
+        let idle = args
+            .scale_to_zero
+            .map(|idle| format!("{}s", idle.as_secs()));
+        annotate(&mut workload, SCALE_TO_ZERO, idle);
+        annotate(&mut workload, REPLICAS_MIN, file.replicas_min);
+        annotate(&mut workload, REPLICAS_MAX, file.replicas_max);
+        annotate(&mut workload, REQUESTS_PER_POD, file.requests_per_pod);
+        annotate(
+            &mut workload,
+            ROLLOUT_CHECK,
+            file.rollout_check.then_some(true),
+        );
+        let is_reference = |setting: &Setting| matches!(setting, Setting::Reference { .. });
+        let restarts = plan.workload != Workload::Job && plan.env.values().any(is_reference);
+        annotate(
+            &mut workload,
+            RESTART_ON_CONFIG_CHANGE,
+            restarts.then_some(true),
+        );
+        buckets::annotate(std::slice::from_mut(&mut workload), plan, self.scope)?;
+        Ok(workload)
     }
-    let buckets = Vec::from_iter(plan.buckets.iter().cloned()).join(",");
-    let mut template = json!({
-        "metadata": {"labels": labels, "annotations": {keyvalue::ANNOTATION: buckets}},
-        "spec": pod_spec(plan, args, file),
-    });
-    for (key, value) in &choices.data {
-        annotate(&mut template, key, Some(value));
-    }
-    annotate(&mut template, SANDBOX_REQUESTS, args.sandbox_requests);
-    let timeout = file.request_timeout.map(|limit| limit.as_secs());
-    annotate(&mut template, REQUEST_TIMEOUT, timeout);
-    annotate(&mut template, REQUESTS_AT_ONCE, file.requests_at_once);
-    let subjects = (!file.subjects.is_empty()).then(|| file.subjects.join(","));
-    annotate(&mut template, SUBSCRIPTIONS, subjects);
-    annotate(&mut template, CONSUMER_GROUP, file.consumer_group.as_ref());
-    let declared = events::declarations(plan, args);
-    let lists_events = choices.lists_events && plan.workload != Workload::Job;
-    annotate(&mut template, EVENTS, lists_events.then(|| json!(declared)));
-    let paths = Vec::from_iter(
-        declared
-            .iter()
-            .map(|one| one.path.as_deref().unwrap_or("/"))
-            .chain(choices.draining_paths.iter().map(String::as_str)),
-    );
-    let is_protected = file.protect_event_paths && !paths.is_empty();
-    annotate(
-        &mut template,
-        DELIVERY_PATHS,
-        is_protected.then(|| paths.join(" ")),
-    );
-    let mut workload = if plan.workload == Workload::Job {
-        template["spec"]["restartPolicy"] = json!("Never");
-        let spec = json!({"completions": replicas, "parallelism": replicas, "backoffLimit": 0, "template": template});
-        object("batch/v1", "Job", &plan.name, "spec", spec)
-    } else {
-        // A version that does not start must not take capacity from the one that serves.
-        let strategy = json!({"rollingUpdate": {"maxSurge": "100%", "maxUnavailable": 0}});
-        let spec = json!({"replicas": replicas, "selector": {"matchLabels": selector}, "strategy": strategy, "template": template});
-        object("apps/v1", "Deployment", &plan.name, "spec", spec)
-    };
-    let idle = args
-        .scale_to_zero
-        .map(|idle| format!("{}s", idle.as_secs()));
-    annotate(&mut workload, SCALE_TO_ZERO, idle);
-    annotate(&mut workload, REPLICAS_MIN, file.replicas_min);
-    annotate(&mut workload, REPLICAS_MAX, file.replicas_max);
-    annotate(&mut workload, REQUESTS_PER_POD, file.requests_per_pod);
-    annotate(
-        &mut workload,
-        ROLLOUT_CHECK,
-        file.rollout_check.then_some(true),
-    );
-    let is_reference = |setting: &Setting| matches!(setting, Setting::Reference { .. });
-    let restarts = plan.workload != Workload::Job && plan.env.values().any(is_reference);
-    annotate(
-        &mut workload,
-        RESTART_ON_CONFIG_CHANGE,
-        restarts.then_some(true),
-    );
-    objects.push(workload);
-    buckets::annotate(&mut objects, plan, choices.scope)?;
-    Ok(objects)
 }
 
 fn annotate(object: &mut Value, key: &str, value: Option<impl ToString>) {
     if let Some(value) = value {
         object["metadata"]["annotations"][key] = json!(value.to_string());
     }
-}
-
-fn ingress_spec(plan: &Plan, port: u16, https: Https) -> Value {
-    let backend = json!({"service": {"name": plan.name, "port": {"number": port}}});
-    let http = json!({"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]});
-    let rules = plan
-        .domains
-        .iter()
-        .map(|host| json!({"host": host, "http": http}));
-    let mut spec = json!({"rules": Vec::from_iter(rules)});
-    if https != Https::Off {
-        spec["tls"] = json!([{"hosts": plan.domains, "secretName": tls_secret(&plan.name)}]);
-    }
-    spec
 }
 
 /// Includes a hash of the contents, so that a change replaces the pods and a rollback restores the values.

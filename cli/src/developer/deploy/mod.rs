@@ -15,6 +15,7 @@ mod data;
 mod domains;
 pub(crate) mod event_warnings;
 pub(crate) mod events;
+mod exposure;
 mod gateway;
 pub(crate) mod json;
 mod logs;

@@ -2,6 +2,7 @@
 
 use euston_api::canary;
 use euston_api::release::DISCONNECTED;
+use euston_release::{STATUS, Status};
 use serde_json::Value;
 
 use super::json::{condition, items, number, text};
@@ -44,6 +45,11 @@ pub(super) fn awaited_check(deployment: &Value) -> Option<&str> {
     check(deployment, canary::Reason::NoTraffic.as_str())?["message"].as_str()
 }
 
+/// `None` unless the cluster derives the Deployment's Service and Ingress.
+pub(crate) fn release_status(deployment: &Value) -> Option<Status> {
+    serde_json::from_str(deployment["metadata"]["annotations"][STATUS].as_str()?).ok()
+}
+
 /// A Deployment is done when its new pods are ready and are the only ready endpoints. `slices` is `None` without a Service.
 pub(crate) fn of_deployment(
     deployment: &Value,
@@ -53,6 +59,10 @@ pub(crate) fn of_deployment(
 ) -> Progress {
     if deployment["spec"]["paused"] == true {
         return Progress::Failed("the Deployment is paused; run `kubectl rollout resume`".into());
+    }
+    let release = release_status(deployment).unwrap_or_default();
+    if let Some(problem) = release.problem {
+        return Progress::Blocked(problem);
     }
     let revision = |object: &Value| {
         object["metadata"]["annotations"]["deployment.kubernetes.io/revision"].clone()
@@ -103,6 +113,11 @@ pub(crate) fn of_deployment(
     let counts = ["replicas", "updatedReplicas", "availableReplicas"];
     if counts.iter().all(|count| number(&status[count]) == wanted) && slices.is_none_or(is_switched)
     {
+        if !release.is_settled() && wanted > 0 {
+            return Progress::Pending(
+                "waiting for the previous pods to stop, which are still protected".into(),
+            );
+        }
         return Progress::Done;
     }
     Progress::Pending("waiting for traffic to move to the new pods".into())

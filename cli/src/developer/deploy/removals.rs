@@ -2,15 +2,22 @@
 
 use std::collections::BTreeSet;
 
+use euston_release::{Objects, RELEASE, REQUEST};
 use euston_spin::{ENV_LISTEN_ADDR, RUNTIME_CONFIG_PATH};
 use serde_json::Value;
 
-use super::gateway::project_keys;
 use super::json::{items, text};
 
 const GRACE_PERIOD: &str = "terminationGracePeriodSeconds";
-/// Fields that are named by their entries.
-const LISTED: [&str; 4] = ["env", "envFrom", "volumeMounts", "volumes"];
+/// Fields that are named by their entries, or by their effects.
+const LISTED: [&str; 6] = [
+    RELEASE,
+    REQUEST,
+    "env",
+    "envFrom",
+    "volumeMounts",
+    "volumes",
+];
 
 /// What the workload `before` has and `after` lacks. Both come from the API server, so they have the same defaults.
 pub(super) fn of_workload(before: &Value, after: &Value) -> Vec<String> {
@@ -48,21 +55,23 @@ pub(super) fn of_workload(before: &Value, after: &Value) -> Vec<String> {
     removed
 }
 
-/// The hosts, certificates and settings that the Ingress `before` has and `after` lacks. Either may be null.
-pub(super) fn of_ingress(before: &Value, after: &Value) -> Vec<String> {
-    let settings = |ingress: &Value| {
-        let hosts = items(&ingress["spec"]["rules"]).iter();
-        let hosts = hosts.map(|rule| format!("domain {}", text(&rule["host"])));
-        let tls = items(&ingress["spec"]["tls"]).iter();
+/// The hosts, certificates, settings and node port that `before` has and `after` lacks.
+pub(super) fn of_exposure(before: &Objects, after: &Objects) -> Vec<String> {
+    let settings = |objects: &Objects| {
+        let exposure = objects.exposure();
+        let hosts = exposure.domains.iter().map(|host| format!("domain {host}"));
+        let tls = items(&objects.ingress["spec"]["tls"]).iter();
         let tls = tls.map(|tls| format!("use of the certificate {}", text(&tls["secretName"])));
-        let own = project_keys(ingress).filter(|key| key.starts_with("euston.dev/"));
-        BTreeSet::from_iter(
-            hosts
-                .chain(tls)
-                .chain(own.map(|key| format!("annotation {key}"))),
-        )
+        let own = exposure
+            .gateway
+            .keys()
+            .map(|key| format!("annotation {key}"));
+        BTreeSet::from_iter(hosts.chain(tls).chain(own))
     };
-    Vec::from_iter(&settings(before) - &settings(after))
+    let mut removed = Vec::from_iter(&settings(before) - &settings(after));
+    let closed = before.node_port().filter(|_| after.node_port().is_none());
+    removed.extend(closed.map(|port| format!("node port {port}")));
+    removed
 }
 
 fn missing(prefix: &str, before: &Value, after: &Value, found: &mut Vec<String>) {

@@ -58,6 +58,7 @@ pub(super) async fn run(
         kind: "Deployment",
         name,
         image: plan.image.trim_start_matches(plan.repository.as_str()),
+        template: &Value::Null,
         has_service: true,
         previous,
     };

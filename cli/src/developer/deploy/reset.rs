@@ -1,23 +1,21 @@
-//! The merge patch that brings an existing object to its manifest. No I/O.
+//! The merge patch that brings an existing Deployment to its manifest. No I/O.
 //!
 //! Server-side apply would keep what another field manager wrote, such as the variables that a rollback restored.
 
 use euston_api::canary::ROLLOUT_CHECK;
-use euston_api::ingress::TLS_ACME;
 use euston_api::labels::{CONFIG_CHANGED_AT, RESTART_ON_CONFIG_CHANGE};
+use euston_api::release::RELEASE;
 use euston_api::scaling::{
     REPLICAS_MAX, REPLICAS_MIN, REQUESTS_PER_POD, SANDBOX_REQUESTS, SCALE_TO_ZERO,
 };
 use euston_data::names::{APPLICATION_ANNOTATION, LOCAL_ANNOTATION, SHARED_ANNOTATION};
-use euston_gateway::annotations::FROM_PROJECT;
 use euston_spin::{PREFIX_ANNOTATION, SCOPE_ANNOTATION};
 use serde_json::{Value, json};
 
-use super::gateway::project_keys;
-use super::json::{items, text};
+use super::json::items;
 
-/// Annotations of the objects that flags set, and those that only `euston.toml` sets.
-const FLAG_ANNOTATIONS: [&str; 3] = [SCALE_TO_ZERO, SCOPE_ANNOTATION, TLS_ACME];
+/// Annotations of the Deployment that flags set, and those that only `euston.toml` sets.
+const FLAG_ANNOTATIONS: [&str; 2] = [SCALE_TO_ZERO, SCOPE_ANNOTATION];
 const FILE_ANNOTATIONS: [&str; 5] = [
     REPLICAS_MIN,
     REPLICAS_MAX,
@@ -26,7 +24,8 @@ const FILE_ANNOTATIONS: [&str; 5] = [
     ROLLOUT_CHECK,
 ];
 /// The pods' annotations and the container's fields that flags set.
-const POD_ANNOTATIONS: [&str; 5] = [
+const POD_ANNOTATIONS: [&str; 6] = [
+    RELEASE,
     APPLICATION_ANNOTATION,
     LOCAL_ANNOTATION,
     SHARED_ANNOTATION,
@@ -44,27 +43,18 @@ pub(super) fn patch(wanted: &Value, live: &Value, has_file: bool) -> Value {
     for key in FLAG_ANNOTATIONS.iter().chain(of_file) {
         unset_annotation(&mut patch, live, key);
     }
-    for key in project_keys(live).chain([FROM_PROJECT]) {
-        unset_annotation(&mut patch, live, key);
-    }
     let (spec, live) = (&mut patch["spec"], &live["spec"]);
-    match text(&wanted["kind"]) {
-        "Deployment" if has_file => {
-            let mut live = live.clone();
-            remove(&mut live, &["paused"]);
-            remove(&mut live["template"]["metadata"]["annotations"], &RESTARTS);
-            unset_others(spec, &live);
+    if has_file {
+        let mut live = live.clone();
+        remove(&mut live, &["paused"]);
+        remove(&mut live["template"]["metadata"]["annotations"], &RESTARTS);
+        unset_others(spec, &live);
+    } else {
+        unset_others(&mut spec["strategy"], &live["strategy"]);
+        for key in POD_ANNOTATIONS {
+            unset_annotation(&mut spec["template"], &live["template"], key);
         }
-        "Deployment" => {
-            unset_others(&mut spec["strategy"], &live["strategy"]);
-            for key in POD_ANNOTATIONS {
-                unset_annotation(&mut spec["template"], &live["template"], key);
-            }
-            keep_other_fields(&mut spec["template"]["spec"], &live["template"]["spec"]);
-        }
-        "Service" => unset_others(&mut spec["selector"], &live["selector"]),
-        // An Ingress keeps its class, which the API server sets only at its creation.
-        _ => spec["tls"] = wanted["spec"]["tls"].clone(),
+        keep_other_fields(&mut spec["template"]["spec"], &live["template"]["spec"]);
     }
     patch
 }

@@ -5,14 +5,15 @@ use std::time::Instant;
 use anyhow::bail;
 use indicatif::ProgressBar;
 use serde::Serialize;
+use serde_json::Value;
 
 use super::args::DeployArgs;
 use super::data::Migrations;
-use super::json::text;
-use super::plan::Plan;
+use super::json::{number, text};
+use super::plan::{Plan, Workload};
 use super::target::Target;
 use super::wait::Rollout;
-use super::{apply, domains, progress, url};
+use super::{apply, domains, gateway, progress, removals, url};
 use crate::common::output::{self, Format};
 use crate::developer::image::Source;
 
@@ -94,10 +95,28 @@ pub(super) async fn run(
             kind: plan.workload.kind(),
             name: &plan.name,
             image: plan.image.trim_start_matches(plan.repository.as_str()),
+            template: &applied.written["spec"]["template"],
             has_service: plan.workload.port().is_some(),
             previous: &applied.previous,
         };
-        let workload = rollout.wait(target, &spinner).await?;
+        let change = &applied.exposure;
+        let workload = rollout.wait(target, &spinner).await.inspect_err(|_| {
+            if !change.before.exposure().covers(&change.after.exposure()) {
+                warnings.push("this release's protections also apply to the previous one, until the next successful deployment".to_owned());
+            }
+        })?;
+        let objects = change.finish(target, &mut warnings).await?;
+        applied
+            .removed
+            .extend(removals::of_exposure(&change.before, &objects));
+        warnings.extend(
+            applied
+                .removed
+                .iter()
+                .map(|what| format!("removed the {what}")),
+        );
+        let exposure = objects.exposure();
+        warnings.extend(gateway::warnings(args, plan, &exposure));
         warnings.extend(progress::why_unchecked(&workload));
         if let Some(events) = &applied.events {
             spinner.set_message("waiting for the subscriptions");
@@ -106,7 +125,22 @@ pub(super) async fn run(
                 .extend(events.finish(target, &workload, &mut warnings).await?);
         }
         spinner.set_message("verifying the URL");
-        let (url, domains) = urls(target, plan, &mut warnings).await?;
+        let mut service = objects.service;
+        // A port that has never served may be in use by another program.
+        let is_new = change.before.node_port().is_none()
+            || number(&applied.previous["status"]["availableReplicas"]) == 0;
+        if is_new
+            && args.node_port.is_none()
+            && url::node_port(&service) != 0
+            && matches!(plan.workload, Workload::Http(_))
+        {
+            service = url::avoid_conflict(target, service).await?;
+        }
+        let plan = &Plan {
+            domains: exposure.domains,
+            ..plan.clone()
+        };
+        let (url, domains) = urls(target, plan, &service, &mut warnings).await?;
         Ok(Deployed {
             kind: plan.workload.kind(),
             name: plan.name.clone(),
@@ -127,7 +161,7 @@ pub(super) async fn run(
     let result = tokio::time::timeout(limit, Box::pin(work)).await;
     let state = spinner.message();
     spinner.finish_and_clear();
-    // Left only after a failure, which does not undo a removal.
+    // Left only after a failure.
     output::warnings(&warnings);
     result.unwrap_or_else(|_| bail!("{} timed out after {limit:?}: {state}", plan.name))
 }
@@ -136,21 +170,21 @@ pub(super) async fn run(
 async fn urls(
     target: &Target,
     plan: &Plan,
+    service: &Value,
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<(Option<String>, Vec<String>)> {
     if plan.workload.port().is_none() {
         return Ok((None, Vec::new()));
     }
-    let service = target.get("Service", &plan.name).await?;
     let uid = text(&service["metadata"]["uid"]);
     let domains = domains::verify(target, plan, uid, warnings).await?;
     if domains.verified.is_some() {
         return Ok((domains.verified, domains.urls));
     }
-    if url::node_port(&service) == 0 {
+    if url::node_port(service) == 0 {
         return Ok((domains.urls.first().cloned(), domains.urls));
     }
-    let (url, warning) = url::find(target, plan, &service).await?;
+    let (url, warning) = url::find(target, plan, service).await?;
     warnings.extend(warning);
     Ok((Some(url), domains.urls))
 }

@@ -196,6 +196,40 @@ impl Target {
         self.patch(patch, params, Patch::Merge(patch)).await
     }
 
+    /// Creates the object, or else merges the patch that `change` makes for exactly the existing version.
+    pub(crate) async fn apply_or_merge(
+        &self,
+        object: &Value,
+        change: impl Fn(&Value) -> Value,
+        dry_run: bool,
+    ) -> anyhow::Result<Value> {
+        let (kind, name) = (text(&object["kind"]), text(&object["metadata"]["name"]));
+        let params = PatchParams {
+            dry_run,
+            ..PatchParams::apply(FIELD_MANAGER)
+        };
+        let mut attempts = 1;
+        loop {
+            let live = self.get(kind, name).await?;
+            if live.is_null() {
+                return self.apply(object, dry_run).await;
+            }
+            let mut patch = change(&live);
+            patch["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
+            match self
+                .api(kind)
+                .patch(name, &params, &Patch::Merge(&patch))
+                .await
+            {
+                Err(error) if code(&error) == Some(409) && attempts < UPDATE_ATTEMPTS_MAX => {
+                    attempts += 1
+                }
+                Err(error) => return Err(self.error("apply", kind, error)),
+                Ok(merged) => return Ok(json!(merged)),
+            }
+        }
+    }
+
     async fn patch(
         &self,
         object: &Value,

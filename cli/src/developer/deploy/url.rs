@@ -81,18 +81,35 @@ pub(super) async fn ensure_free(target: &Target, port: i64) -> anyhow::Result<()
     }
 }
 
-/// Moves a new Service to another node port while the one that the cluster allocated is in use.
-pub(super) async fn avoid_conflict(target: &Target, mut service: Value) -> anyhow::Result<()> {
+fn spare_port() -> u16 {
+    SPARE_PORTS.start + uuid::Uuid::new_v4().as_u128() as u16 % SPARE_PORTS.len() as u16
+}
+
+/// A node port at which nothing responds.
+pub(super) async fn unused_port(target: &Target) -> anyhow::Result<Option<u16>> {
+    let host = Host::of(target).await?;
+    for port in std::iter::repeat_with(spare_port).take(ATTEMPTS_MAX) {
+        if probe::connect(&format!("{}:{port}", host.name))
+            .await
+            .is_none()
+        {
+            return Ok(Some(port));
+        }
+    }
+    Ok(None)
+}
+
+/// Moves an HTTP Service to another node port while the one that the cluster allocated is in use.
+pub(super) async fn avoid_conflict(target: &Target, mut service: Value) -> anyhow::Result<Value> {
     let host = Host::of(target).await?;
     for _ in 0..ATTEMPTS_MAX {
         let uid = text(&service["metadata"]["uid"]);
         let peer = host.probe(Peer::Match, node_port(&service), uid).await;
         if !host.is_taken(target, peer).await {
-            return Ok(());
+            return Ok(service);
         }
-        let offset = uuid::Uuid::new_v4().as_u128() as u16 % SPARE_PORTS.len() as u16;
         let mut ports = service["spec"]["ports"].clone();
-        ports[0]["nodePort"] = json!(SPARE_PORTS.start + offset);
+        ports[0]["nodePort"] = json!(spare_port());
         let metadata = json!({"name": service["metadata"]["name"]});
         let patch = json!({"kind": "Service", "metadata": metadata, "spec": {"ports": ports}});
         // Another Service may have that port.

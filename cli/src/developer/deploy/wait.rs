@@ -5,11 +5,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
 use euston_api::labels::SERVICE_NAME;
+use euston_api::release::annotate;
 use indicatif::ProgressBar;
 use serde_json::Value;
 
 use super::json::{items, text};
 use super::progress::{self, Progress};
+use super::reset::RESTARTS;
 use super::target::Target;
 
 /// How long a rollout may be blocked before it fails, and how long a Job is observed for early failure.
@@ -23,6 +25,8 @@ pub(super) struct Rollout<'a> {
     pub(super) name: &'a str,
     /// The end of the image's name. Admission may add a registry to its start.
     pub(super) image: &'a str,
+    /// The pod template that was written, or null.
+    pub(super) template: &'a Value,
     pub(super) has_service: bool,
     /// The Deployment before this rollout could be rejected, or null.
     pub(super) previous: &'a Value,
@@ -72,6 +76,12 @@ impl Rollout<'_> {
             containers.iter().any(is_ours),
             "the image of {name} was changed by another client"
         );
+        ensure!(
+            self.template.is_null()
+                || without_restarts(self.template)
+                    == without_restarts(&workload["spec"]["template"]),
+            "the release of {name} was replaced by another client"
+        );
         let labels = workload["spec"]["selector"]["matchLabels"].as_object();
         let labels = labels.into_iter().flatten();
         let labels = labels.map(|(key, value)| format!("{key}={}", text(value)));
@@ -89,6 +99,14 @@ impl Rollout<'_> {
         let slices = slices.as_deref();
         Ok(progress::of_deployment(workload, &sets, &pods, slices))
     }
+}
+
+fn without_restarts(template: &Value) -> Value {
+    let mut template = template.clone();
+    for key in RESTARTS {
+        annotate(&mut template, key, None);
+    }
+    template
 }
 
 /// Repeats a read whose connection failed. Behind a load balancer, another server responds when one is lost.

@@ -20,6 +20,7 @@ mod pod_security;
 mod policies;
 mod priority;
 mod quota;
+mod release;
 mod replace;
 mod runtime_class;
 mod service_account;
@@ -48,6 +49,7 @@ pub use plugin::{Plugin, Request};
 pub use pod_security::PodSecurityConfig;
 pub use policies::Policies;
 pub use quota::{Charged, Quotas};
+pub use release::release_warning;
 pub use service_addresses::{AddressDrift, Reservation, ServiceAddresses, address_drift};
 pub use webhooks::Webhooks;
 pub use workload_policies::WorkloadPolicies;
@@ -145,6 +147,11 @@ pub fn plugins(
     access: &Arc<Access>,
     cache: impl Fn(&str, &str) -> Result<Arc<ResourceCache>>,
 ) -> Result<Vec<Box<dyn Plugin>>> {
+    let releases = release::Releases {
+        access: access.clone(),
+        services: Lookup::new(cache("", "services")?),
+        ingresses: Lookup::new(cache("networking.k8s.io", "ingresses")?),
+    };
     let cache = |group: &str, plural: &str| {
         // With several servers, a decision based on any other kind could use stale data.
         debug_assert!(
@@ -161,6 +168,7 @@ pub fn plugins(
         Box::new(signing::Signing {
             access: access.clone(),
         }),
+        Box::new(releases),
         Box::new(service_account::ServiceAccounts {
             accounts: Lookup::new(cache("", "serviceaccounts")?),
         }),

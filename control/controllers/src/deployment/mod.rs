@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use euston_api::canary::{self, Counts, Reason};
 use euston_api::owners;
+use euston_api::release::APPLICATION;
 use euston_api::selector::LabelSelector;
 use euston_client::{
     Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, WriteFence, errors, reference,
@@ -33,6 +34,7 @@ use crate::Shared;
 use crate::canary::{Class, Evidence};
 use crate::claim::{claims, concerned, controller_key, settle};
 use crate::error::{Attempt, Error, unless_gone};
+use crate::exposure::{self, Outcome};
 use crate::informers::{BY_CONTROLLER, orphans_of, ready_nodes};
 use crate::pods;
 use crate::run::{Reconcile, run_controller};
@@ -74,8 +76,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let queue = queue.clone();
         let replica_sets = shared.informers.replica_sets.clone();
         move |delta| {
-            // Only the Recreate strategy needs pod events: it waits for the last old pod to
-            // terminate.
+            // The Recreate strategy and a release's protections wait for the last old pod to terminate.
             if let Some(pod) = delta.old
                 && delta.new.is_none_or(|pod| pods::is_finished(pod))
                 && let Some(key) = deployment_of(pod, |key| replica_sets.get_key(key))
@@ -133,8 +134,15 @@ fn deployment_of(
     pod: &Pod,
     get: impl Fn(&ObjectKey) -> Option<Arc<ReplicaSet>>,
 ) -> Option<ObjectKey> {
-    let rs = get(&controller_key::<ReplicaSet>(&pod.metadata)?)?;
-    controller_key::<Deployment>(&rs.metadata)
+    let meta = &pod.metadata;
+    match controller_key::<ReplicaSet>(meta).and_then(|key| get(&key)) {
+        Some(rs) => controller_key::<Deployment>(&rs.metadata),
+        // An application waits for the pods of a deleted one with its name.
+        None => Some(ObjectKey::new(
+            meta.namespace.as_deref()?,
+            meta.labels.as_ref()?.get(APPLICATION)?,
+        )),
+    }
 }
 
 impl Reconcile for Controller {
@@ -181,7 +189,7 @@ impl Reconcile for Controller {
         );
         let claims = claims(&deployment.metadata, &selector, candidates);
         let sets = settle(&self.shared.client, &*deployment, claims).await?;
-        let sets = sets.iter().map(|rs| (**rs).clone()).collect();
+        let copies = sets.iter().map(|rs| (**rs).clone()).collect();
         let pods_left = |rs: &ReplicaSet| {
             let pods = informers.pods.by_index(
                 BY_CONTROLLER,
@@ -198,14 +206,55 @@ impl Reconcile for Controller {
             deployment: &deployment,
         };
         let now = self.shared.clock.now();
-        let plan = plan::plan(&deployment, sets, pods_left, &observe, now);
-        let next = plan.look_again.map_or(Next::Done, Next::After);
-        Box::pin(self.carry_out(key, &deployment, plan)).await?;
-        Ok(next)
+        let plan = plan::plan(&deployment, copies, pods_left, &observe, now);
+        let (deployment, outcome) = Box::pin(self.expose(key, deployment, &sets, &plan)).await?;
+        let retry = (outcome != Outcome::Ready).then_some(exposure::RETRY);
+        let next = plan.look_again.into_iter().chain(retry).min();
+        if outcome != Outcome::Blocked {
+            Box::pin(self.carry_out(key, &deployment, plan)).await?;
+        }
+        Ok(next.map_or(Next::Done, Next::After))
     }
 }
 
 impl Controller {
+    /// Prepares an application's Service and Ingress for the plan. Returns the Deployment as it is afterwards.
+    async fn expose(
+        &self,
+        key: &ObjectKey,
+        deployment: Arc<Deployment>,
+        sets: &[Arc<ReplicaSet>],
+        plan: &plan::Plan,
+    ) -> Result<(Arc<Deployment>, Outcome), Error> {
+        let (meta, template) = (&deployment.metadata, &deployment.spec.template);
+        if euston_release::application(meta).is_none() || meta.deletion_timestamp.is_some() {
+            return Ok((deployment, Outcome::Ready));
+        }
+        let planned = plan.updates.iter().map(|update| &update.rs);
+        let (current, others): (Vec<_>, _) = planned
+            .chain(sets.iter().map(Arc::as_ref))
+            .partition(|rs| same_template(template, rs));
+        let rollout = exposure::Rollout {
+            deployment: &deployment,
+            hash: revision::template_hash(template, None),
+            current: current.into_iter().min_by(|a, b| by_creation(a, b)),
+            latest: sets
+                .iter()
+                .map(Arc::as_ref)
+                .max_by_key(|rs| revision::revision(&rs.metadata)),
+            others,
+        };
+        let mut reconciler = exposure::Reconciler {
+            shared: &self.shared,
+            recorder: &self.recorder,
+            fence: &self.statuses,
+            key,
+            deployment: (*deployment).clone(),
+        };
+        let outcome = reconciler.run(&rollout).await?;
+        Ok((Arc::new(reconciler.deployment), outcome))
+    }
+
     async fn carry_out(
         &self,
         key: &ObjectKey,

@@ -113,6 +113,8 @@ pub(super) fn annotate(rs: &mut ReplicaSet, deployment: &Deployment, new_revisio
             euston_api::canary::STATE,
             super::probation::ANNOTATION,
             euston_api::release::EVENTS,
+            euston_release::REQUEST,
+            euston_release::STATUS,
         ];
         if !ours.contains(&name.as_str()) {
             annotations.insert(name.clone(), value.clone());

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use euston_api::labels::{ENDPOINT_SLICE_MANAGED_BY, SERVICE_NAME};
+use euston_release::{application, is_private};
 use k8s_openapi::api::core::v1::{ObjectReference, Pod, Service, ServicePort};
 use k8s_openapi::api::discovery::v1::{
     Endpoint, EndpointConditions, EndpointHints, EndpointSlice, ForNode, ForZone,
@@ -65,6 +66,8 @@ pub(super) fn plan(
         labels: slice_labels(service),
         owner: Some(controller_reference(service)),
         rollout: canaries.annotation.as_deref(),
+        is_private: application(&service.metadata).is_some()
+            && (pods.iter()).any(|pod| !crate::pods::is_finished(pod) && is_private(&pod.metadata)),
     };
     let (groups, placeholder) = if is_managed(service) {
         let family = families(service).swap_remove(0);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use euston_api::canary;
 use euston_api::labels::ENDPOINT_SLICE_MANAGED_BY;
+use euston_api::release::PRIVATE;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointPort, EndpointSlice};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
@@ -48,22 +49,30 @@ pub(super) struct Frame<'a> {
     pub(super) owner: Option<OwnerReference>,
     /// The annotation [`canary::SLICE`].
     pub(super) rollout: Option<&'a str>,
+    /// The annotation [`PRIVATE`].
+    pub(super) is_private: bool,
 }
 
 impl Frame<'_> {
     /// Returns whether the annotations changed.
     fn annotate(&self, meta: &mut ObjectMeta) -> bool {
-        let before = meta.annotations.as_ref();
-        let before = before.and_then(|all| all.get(canary::SLICE));
-        if before.map(String::as_str) == self.rollout {
-            return false;
+        let mut is_changed = false;
+        for (key, value) in [
+            (canary::SLICE, self.rollout),
+            (PRIVATE, self.is_private.then_some("true")),
+        ] {
+            let before = meta.annotations.as_ref().and_then(|all| all.get(key));
+            if before.map(String::as_str) == value {
+                continue;
+            }
+            let annotations = meta.annotations.get_or_insert_default();
+            match value {
+                Some(value) => annotations.insert(key.to_owned(), value.to_owned()),
+                None => annotations.remove(key),
+            };
+            is_changed = true;
         }
-        let annotations = meta.annotations.get_or_insert_default();
-        match self.rollout {
-            Some(value) => annotations.insert(canary::SLICE.to_owned(), value.to_owned()),
-            None => annotations.remove(canary::SLICE),
-        };
-        true
+        is_changed
     }
 }
 

@@ -11,7 +11,7 @@
 //! reached once faults stop. To add a workload controller, start it in `spawn_workloads`, and add a
 //! row there and steps in [`story`].
 //!
-//! [`loss`] adds node failures and recoveries, and runs the node controllers too.
+//! [`loss`] adds node failures and recoveries, and runs the node controllers too. [`releases`] follows an application's Service and Ingress.
 //!
 //! `EUSTON_CONTROLLERS_SEEDS=100..5000` runs more seeds than the default.
 
@@ -21,5 +21,6 @@ mod invariants;
 mod loss;
 mod nodes;
 mod random;
+mod releases;
 mod serve;
 mod story;

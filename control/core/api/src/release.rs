@@ -9,10 +9,15 @@ use serde_json::{Value, json};
 pub const APPLICATION: &str = "euston.dev/deploy";
 /// Annotation on a pod template: a JSON list of [`Declaration`]. A ReplicaSet whose template predates it has it in its own metadata.
 pub const EVENTS: &str = "euston.dev/events";
+/// Annotation on a pod template: its domains, protections and node port, in JSON.
+pub const RELEASE: &str = "euston.dev/release";
 /// Annotation on a Trigger or PingSource: the [`Declaration`] that it was last written from.
 pub const DECLARED: &str = "euston.dev/declared";
 /// Annotation on a pod: paths, separated by spaces, that take only event deliveries of its namespace.
 pub const DELIVERY_PATHS: &str = "euston.dev/delivery-paths";
+/// Annotation on the EndpointSlices of an application while it has a pod of a release with authentication. Nodes then send it no
+/// request from its node port, or from its own Ingress if that has no restriction.
+pub const PRIVATE: &str = "euston.dev/private";
 /// A pod's condition while an MQTT or Redis trigger has no connection. Its message is the cause.
 pub const DISCONNECTED: &str = "TriggerDisconnected";
 

@@ -4,6 +4,7 @@
 //! than handling it, so the controllers and the scheduler share one cache.
 
 use euston_api::owners;
+use euston_api::release::RELEASE;
 use euston_api::volumes::pod_claims;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -21,7 +22,7 @@ pub const BY_NODE: &str = "node";
 /// Index of pods by the [`claim_value`] of the claims that they have.
 pub const BY_CLAIM: &str = "claim";
 
-/// Of a pod's annotations this one is kept, and those that begin with [`OF_JOBS`] or [`SAFE_TO_EVICT`].
+/// Of a pod's annotations this one and [`RELEASE`] are kept, and those that begin with [`OF_JOBS`] or [`SAFE_TO_EVICT`].
 pub const POD_DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 /// The prefix of the annotations that the Job controller sets on pods.
 pub const OF_JOBS: &str = "batch.kubernetes.io/";
@@ -78,6 +79,7 @@ fn trim(pod: &mut Pod) {
     if let Some(annotations) = &mut pod.metadata.annotations {
         annotations.retain(|name, _| {
             name == POD_DELETION_COST
+                || name == RELEASE
                 || name.starts_with(OF_JOBS)
                 || name.starts_with(SAFE_TO_EVICT)
         });

@@ -178,6 +178,7 @@ impl Plane {
             .merge(certificates.routes())
             .merge(at_rest.routes())
             .merge(crate::acme::routes(config.issuer.is_some()))
+            .merge(crate::releases::routes(config.store.clone()))
             .merge(routes(&api, &data));
         let mut port = Port::new(config.listener, ca_pem, config.pki.server.clone());
         port.limits.drain_timeout = DRAIN;

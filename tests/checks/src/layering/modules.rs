@@ -160,7 +160,13 @@ fn the_control_plane_imports_only_lower_layers() {
         &[
             &["server"],
             &["plane"],
-            &["acme", "certificate", "encryption", "library_routes"],
+            &[
+                "acme",
+                "certificate",
+                "encryption",
+                "library_routes",
+                "releases",
+            ],
         ],
     );
 }

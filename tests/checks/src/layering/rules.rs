@@ -198,6 +198,7 @@ pub const ALLOWED: &[Rule] = &[
     (
         "euston-apiserver",
         &[
+            "euston-release",
             "euston-gateway",
             "fuzz-support",
             "euston-api",
@@ -247,6 +248,7 @@ pub const ALLOWED: &[Rule] = &[
     (
         "euston-controllers",
         &[
+            "euston-release",
             "euston-gateway",
             "euston-tls",
             "euston-api",
@@ -509,6 +511,11 @@ pub const ALLOWED: &[Rule] = &[
         "it assembles the parts of a server",
     ),
     (
+        "euston-release",
+        &["euston-api", "euston-gateway"],
+        "the controller, admission and the CLI share these decisions",
+    ),
+    (
         "euston-builder",
         &[
             "euston-api",
@@ -653,6 +660,11 @@ pub const NEVER: &[Rule] = &[
             "k8s-openapi",
         ],
         "field management is pure and independent of kinds",
+    ),
+    (
+        "euston-release",
+        IO_PACKAGES,
+        "the plans of a release do no I/O",
     ),
     ("euston-json", IO_PACKAGES, "the decoders do no I/O"),
     ("euston-knative", IO_PACKAGES, "Knative's rules do no I/O"),

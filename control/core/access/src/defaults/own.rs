@@ -117,6 +117,9 @@ pub(super) const CONTROLLERS: &[(&str, &[Grants])] = &[
             On("get,update", "apps", "deployments"),
             On(CHANGE, "apps", "deployments/status"),
             On(MANAGE, "apps", "replicasets"),
+            // Those of a release.
+            On("create,delete,get,patch", "", "services"),
+            On("create,delete,get,patch", "networking.k8s.io", "ingresses"),
         ],
     ),
     (

@@ -1,0 +1,18 @@
+//! Derives an application's Service and Ingress from its releases. No I/O. The controller, admission and `euston deploy` share it.
+//!
+//! A release is a pod template, which declares its [`Exposure`]. A [`Status`] on the Deployment leads from one release to the
+//! next, and [`Objects`] turns each step into writes. See "Releases" in docs/internals/design.md.
+#![doc(hidden)]
+
+mod exposure;
+mod objects;
+mod request;
+mod status;
+#[cfg(test)]
+mod tests;
+
+pub use euston_api::release::RELEASE;
+pub use exposure::{Exposure, Https, Invalid, NodePort, application, is_private, tls_secret};
+pub use objects::{Action, Kind, Objects, Occupied, Write};
+pub use request::{REQUEST, Request, STATUS, carry_over};
+pub use status::{Cause, Stage, Status, Step};
