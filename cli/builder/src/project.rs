@@ -129,39 +129,24 @@ fn read_spin_manifest(path: &Path) -> anyhow::Result<SpinManifest> {
     SpinManifest::parse(&text_file::read(path)?).with_context(|| path.display().to_string())
 }
 
-/// What selects a project's application.
-pub struct Identity {
-    /// Of the workload.
-    pub name: String,
-    /// If the project names one.
-    pub namespace: Option<String>,
-    /// The kubeconfig context, if the project names one.
-    pub context: Option<String>,
-}
-
-/// The project in the current directory, which need not be built.
+/// The workload name of the project in the current directory, which need not be built.
 ///
 /// # Errors
 /// If its `euston.toml` or `spin.toml` is invalid.
-pub fn current() -> anyhow::Result<Option<Identity>> {
+pub fn current_name() -> anyhow::Result<Option<String>> {
     let (file, source) = match Project::find(Path::new("."))? {
         Some(project) => (project.file, project.source),
         None if Path::new(MANIFEST_FILE).exists() => (File::default(), MANIFEST_FILE.into()),
         None => return Ok(None),
     };
-    let file = file.base;
-    let name = match file.name {
+    let name = match file.base.name {
         Some(name) => name,
         None if is_toml(&source) => {
             workload_name(&read_spin_manifest(&source)?.name.unwrap_or_default())?
         }
         None => workload_name(&source.file_stem().unwrap_or_default().to_string_lossy())?,
     };
-    Ok(Some(Identity {
-        name,
-        namespace: file.namespace,
-        context: file.context,
-    }))
+    Ok(Some(name))
 }
 
 /// Converts the name of an application or file.

@@ -84,17 +84,14 @@ mod tests {
     }
 
     #[test]
-    fn every_project_has_its_name_and_checks_its_rollouts() {
+    fn every_project_has_its_name_and_the_latest_edition() {
         for language in languages::ALL {
             let (template, files) = (language.name, files(language, "shop"));
             let found = files.iter().find(|(path, _)| *path == project::FILE);
             let (_, text) = found.unwrap();
-            if let Err(error) = project::File::parse(text) {
-                panic!("{template:?}: {error}");
-            }
-            for line in ["name = \"shop\"", "rollout-check = true"] {
-                assert!(text.lines().any(|own| own == line), "{template:?}: {line}");
-            }
+            let file = project::File::parse(text).expect(template);
+            assert_eq!(file.name.as_deref(), Some("shop"), "{template}");
+            assert_eq!(file.edition, euston_project::Edition::LATEST, "{template}");
         }
     }
 }

@@ -1,16 +1,19 @@
 //! Finds the cluster to connect to: as kubectl does, or else the running `euston dev`.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use kube::Client;
-use kube::config::{Config, KubeConfigOptions};
+use kube::config::{Config, KubeConfigOptions, Kubeconfig};
 
 use crate::common::global::Global;
 use crate::common::sessions::{self, Session};
 use crate::common::{kubeconfig_file, proxy, retries};
+
+pub(super) const DEFAULT_NAMESPACE: &str = "default";
 
 /// Where a client's configuration comes from.
 #[derive(Debug, PartialEq, Eq)]
@@ -75,6 +78,37 @@ pub(crate) fn choose(around: ClusterSources) -> anyhow::Result<Source> {
     }
 }
 
+/// What a context of a kubeconfig selects.
+#[derive(Clone)]
+pub(crate) struct ContextEntry {
+    pub(crate) server: Option<String>,
+    pub(crate) namespace: String,
+}
+
+/// By name.
+pub(crate) type Contexts = BTreeMap<String, ContextEntry>;
+
+fn contexts(kubeconfig: &Kubeconfig) -> Contexts {
+    // In reverse, because the first entry of a name counts.
+    let entries = kubeconfig.contexts.iter().rev().filter_map(|named| {
+        let context = named.context.as_ref()?;
+        let cluster = kubeconfig
+            .clusters
+            .iter()
+            .find(|one| one.name == context.cluster);
+        let entry = ContextEntry {
+            server: cluster.and_then(|one| one.cluster.as_ref()?.server.clone()),
+            namespace: context
+                .namespace
+                .as_deref()
+                .unwrap_or(DEFAULT_NAMESPACE)
+                .to_owned(),
+        };
+        Some((named.name.clone(), entry))
+    });
+    entries.collect()
+}
+
 /// A client, and how its cluster was selected.
 #[derive(Clone)]
 pub(crate) struct Connection {
@@ -83,6 +117,10 @@ pub(crate) struct Connection {
     pub(crate) server: String,
     /// Empty if it is not known.
     pub(crate) context: String,
+    /// Whether a flag or the project named the context.
+    is_context_named: bool,
+    /// All contexts of its kubeconfig.
+    pub(super) contexts: Contexts,
     /// Says that a running `euston dev` was not selected, and how to select it.
     pub(crate) passed_over: Option<String>,
     /// Whether the kubeconfig is that of a running `euston dev`.
@@ -97,7 +135,18 @@ impl Connection {
             context: String::new(),
             passed_over: None,
             is_dev: false,
+            is_context_named: false,
+            contexts: Contexts::new(),
         }
+    }
+
+    pub(crate) fn namespace(&self) -> &str {
+        self.client.default_namespace()
+    }
+
+    /// The context, if a flag or the project named it.
+    pub(crate) fn named_context(&self) -> Option<&str> {
+        self.is_context_named.then_some(&self.context)
     }
 }
 
@@ -111,22 +160,19 @@ impl fmt::Display for Connection {
     }
 }
 
-/// A client of the cluster that the global options select, and that cluster's address.
+/// Commands call [`super::destination::open`], which chooses the arguments. The kubeconfig decides what is `None`.
 ///
 /// # Errors
-/// When there is none, or its configuration cannot be used.
-pub(crate) async fn connect(global: &Global) -> anyhow::Result<(Client, String)> {
-    let connection = open(global, None).await?;
-    Ok((connection.client, connection.server))
-}
-
-/// As [`connect`]. `context` applies unless `--context` is given.
-pub(crate) async fn open(global: &Global, context: Option<&str>) -> anyhow::Result<Connection> {
+/// When there is no cluster, or its configuration cannot be used.
+pub(super) async fn open(
+    global: &Global,
+    context: Option<&str>,
+    namespace: Option<&str>,
+) -> anyhow::Result<Connection> {
     let around = ClusterSources::look(global.kubeconfig.as_deref());
     let (sessions, variable) = (around.sessions.clone(), around.variable.clone());
-    let context = global.context.as_deref().or(context);
     let source = choose(around)?;
-    let mut connection = load(&source, context, None).await?;
+    let mut connection = load(&source, context, namespace, None).await?;
     let (file, origin) = match source {
         Source::File(file) => (file, "~/.kube/config"),
         Source::Environment => (variable.unwrap_or_default().into(), "KUBECONFIG"),
@@ -153,19 +199,19 @@ fn passed_over(sessions: &[Session], server: &str, origin: &str) -> Option<Strin
 /// Reads the configuration of a connection again, which a restart of its cluster may have replaced.
 ///
 /// # Errors
-/// As [`connect`], or if the configuration now leads to another address.
+/// As [`open`], or if the configuration now leads to another address.
 pub(crate) async fn reopen(global: &Global, old: &Connection) -> anyhow::Result<Connection> {
-    let server = &old.server;
+    let (server, namespace) = (&old.server, Some(old.namespace()));
     let new = if old.is_dev {
         let mut sessions = ClusterSources::look(None).sessions.into_iter();
         let dev = sessions.find(|dev| dev.api == *server);
         let dev = dev.with_context(|| format!("no `euston dev` runs at {server}"))?;
         Connection {
             is_dev: true,
-            ..load(&Source::File(dev.kubeconfig), None, None).await?
+            ..load(&Source::File(dev.kubeconfig), None, namespace, None).await?
         }
     } else {
-        open(global, Some(&old.context)).await?
+        open(global, Some(&old.context), namespace).await?
     };
     ensure!(
         new.server == *server,
@@ -176,10 +222,14 @@ pub(crate) async fn reopen(global: &Global, old: &Connection) -> anyhow::Result<
 }
 
 /// A client of another server of the selected cluster, with the same CA and credentials.
-pub(crate) async fn other_server(global: &Global, url: &str) -> anyhow::Result<Client> {
+pub(crate) async fn other_server(
+    global: &Global,
+    selected: &Connection,
+    url: &str,
+) -> anyhow::Result<Client> {
     ensure!(url.starts_with("https://"), "{url} does not use TLS");
     let source = choose(ClusterSources::look(global.kubeconfig.as_deref()))?;
-    Ok(load(&source, global.context.as_deref(), Some(url))
+    Ok(load(&source, Some(&selected.context), None, Some(url))
         .await?
         .client)
 }
@@ -187,6 +237,7 @@ pub(crate) async fn other_server(global: &Global, url: &str) -> anyhow::Result<C
 async fn load(
     source: &Source,
     context: Option<&str>,
+    namespace: Option<&str>,
     url: Option<&str>,
 ) -> anyhow::Result<Connection> {
     let (kubeconfig, shown) = match source {
@@ -203,11 +254,15 @@ async fn load(
         );
         kubeconfig.current_context = Some(context.to_owned());
     }
+    let (is_context_named, contexts) = (context.is_some(), contexts(&kubeconfig));
     let context = kubeconfig.current_context.clone().unwrap_or_default();
     let proxy_url = proxy::configured(&kubeconfig);
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
         .await
         .with_context(|| format!("cannot use the kubeconfig {shown}"))?;
+    if let Some(namespace) = namespace {
+        namespace.clone_into(&mut config.default_namespace);
+    }
     if let Some(url) = url {
         (config.cluster_url, config.tls_server_name) = (url.parse()?, None);
     }
@@ -220,6 +275,8 @@ async fn load(
         .with_context(|| format!("cannot make a client from the kubeconfig {shown}"))?;
     Ok(Connection {
         context,
+        is_context_named,
+        contexts,
         ..Connection::new(client, url.trim_end_matches('/').to_owned())
     })
 }

@@ -6,6 +6,7 @@ pub(crate) mod terminal;
 
 pub(crate) mod acme;
 pub(crate) mod cluster;
+pub(crate) mod destination;
 pub(crate) mod download;
 pub(crate) mod executor;
 pub(crate) mod global;

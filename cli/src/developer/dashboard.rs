@@ -10,10 +10,11 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 
 use crate::common::cluster::Connection;
+use crate::common::destination::{self, Access, FirstEdition};
 use crate::common::global::Global;
+use crate::common::output;
 use crate::common::output::Format;
 use crate::common::signals::Signals;
-use crate::common::{cluster, output};
 use crate::developer::{app, deploy};
 
 #[derive(clap::Args, Debug, Clone)]
@@ -32,7 +33,8 @@ pub(crate) struct DashboardArgs {
 /// If there is no cluster configuration, or the port is not available.
 pub(crate) async fn run(args: DashboardArgs, global: &Global) -> anyhow::Result<()> {
     let mut signals = Signals::new()?;
-    let (client, server) = cluster::connect(global).await?;
+    let access = Access::namespaced(None, FirstEdition::Kubeconfig);
+    let (client, server) = destination::connect(global, access).await?;
     let delete = deleter(client.clone(), server.clone());
     let cluster = Cluster {
         deploy: deployer(client.clone(), server.clone()),

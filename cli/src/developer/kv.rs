@@ -11,15 +11,14 @@ use kube::client::Body;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::common::destination::{self, Access, FirstEdition};
 use crate::common::global::Global;
+use crate::common::output;
 use crate::common::output::Format;
-use crate::common::{cluster, output};
-
-const DEFAULT_NAMESPACE: &str = "default";
 
 #[derive(clap::Args, Debug, Clone)]
 pub(crate) struct KvArgs {
-    /// The namespace of the bucket, regardless of the kubeconfig's context [default: default]
+    /// The namespace of the bucket [default: where a project with edition 2 deploys; otherwise default, regardless of the kubeconfig's context]
     #[arg(short, long, global = true)]
     pub(crate) namespace: Option<String>,
     /// The bucket
@@ -92,19 +91,16 @@ struct Bucket {
 /// # Errors
 /// When there is no cluster, or it refuses.
 pub(crate) async fn run(options: KvArgs, global: &Global) -> anyhow::Result<()> {
-    let (client, _) = cluster::connect(global).await?;
-    let of_context = client.default_namespace();
-    if options.namespace.is_none() && of_context != DEFAULT_NAMESPACE {
-        tracing::warn!(
-            "using the namespace {DEFAULT_NAMESPACE}, although the kubeconfig's context names {of_context}; choose one \
-             with --namespace"
-        );
-    }
+    let is_destructive = match &options.command {
+        KvCommand::Get { .. } | KvCommand::List { .. } => false,
+        KvCommand::Put { .. } | KvCommand::Delete { .. } => true,
+        KvCommand::Ttl { duration } => duration.is_some(),
+    };
+    let access = Access::namespaced(options.namespace.as_deref(), FirstEdition::DefaultNamespace);
+    let connection = destination::open(global, access.destructive(is_destructive)).await?;
     let bucket = Bucket {
-        client,
-        namespace: options
-            .namespace
-            .unwrap_or_else(|| DEFAULT_NAMESPACE.to_owned()),
+        namespace: connection.namespace().to_owned(),
+        client: connection.client,
         name: options.bucket,
     };
     let format = global.output;

@@ -8,10 +8,11 @@ use euston_agent::{HOLLOW_TAINT, HollowConfig, HollowNodes};
 use euston_machine::machine;
 use serde::Serialize;
 
+use crate::common::destination::{self, Access};
 use crate::common::global::Global;
+use crate::common::output;
 use crate::common::output::Format;
 use crate::common::signals::Signals;
-use crate::common::{cluster, output};
 use crate::machine::agent::AgentArgs;
 
 /// How long the deletion of all nodes may take.
@@ -36,7 +37,7 @@ pub(crate) async fn run(count: u32, args: AgentArgs, global: &Global) -> anyhow:
     let mut signals = Signals::new()?;
     machine::raise_file_limit();
     let name = machine::name(Some(args.name.as_deref().unwrap_or(NAME)))?;
-    let (client, servers) = cluster::connect(global).await?;
+    let (client, servers) = destination::connect(global, Access::cluster()).await?;
     let nodes = HollowNodes::start(HollowConfig {
         client,
         name: name.clone(),

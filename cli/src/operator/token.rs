@@ -8,6 +8,7 @@ use euston_tls::Fingerprint;
 use jiff::Timestamp;
 use serde_json::json;
 
+use crate::common::destination::{self, Access};
 use crate::common::global::Global;
 use crate::common::output::Format;
 use crate::common::parse::duration;
@@ -50,7 +51,8 @@ pub(crate) enum TokenCommand {
 /// # Errors
 /// When there is no cluster, or it refuses.
 pub(crate) async fn run(command: TokenCommand, global: &Global) -> anyhow::Result<()> {
-    let (client, url) = cluster::connect(global).await?;
+    let access = Access::cluster().destructive(matches!(command, TokenCommand::Delete { .. }));
+    let (client, url) = destination::connect(global, access).await?;
     match command {
         TokenCommand::Create {
             role,

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use crate::common::destination::{self, Access};
 use crate::common::global::Global;
+use crate::common::output;
 use crate::common::output::Format;
-use crate::common::{cluster, output};
 
 /// The Kubernetes API that this program serves and speaks.
 const KUBERNETES: &str = "v1.37.0";
@@ -57,7 +58,7 @@ pub(crate) async fn run(args: &VersionArgs, global: &Global) -> anyhow::Result<(
 
 async fn ask(global: &Global) -> Result<(String, String), String> {
     let ask = async {
-        let (client, url) = cluster::connect(global).await?;
+        let (client, url) = destination::connect(global, Access::cluster()).await?;
         let version = client.apiserver_version().await?;
         anyhow::Ok((url, version.git_version))
     };

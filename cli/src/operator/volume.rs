@@ -16,10 +16,11 @@ use tempfile::NamedTempFile;
 use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
 
+use crate::common::destination::{self, Access, FirstEdition};
 use crate::common::global::Global;
 use crate::common::output::Format;
 use crate::common::partial_file::PartialFile;
-use crate::common::{cluster, output, streaming};
+use crate::common::{output, streaming};
 use crate::operator::backup::FromBackupArgs;
 
 /// For the response to begin, and for each further chunk.
@@ -29,7 +30,7 @@ const REPLY_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct VolumeArgs {
-    /// The namespace of the claim [default: that of the kubeconfig's context]
+    /// The namespace of the claim [default: that of a project with edition 2, or of the kubeconfig's context]
     #[arg(short, long, global = true)]
     namespace: Option<String>,
     #[command(subcommand)]
@@ -88,17 +89,14 @@ struct Claim {
 /// When the cluster, the claim or the file cannot be used.
 pub(crate) async fn run(args: VolumeArgs, global: &Global) -> anyhow::Result<()> {
     use VolumeCommand::{Export, Import, Move};
-    let (client, _) = cluster::connect(global).await?;
+    let access = Access::namespaced(args.namespace.as_deref(), FirstEdition::Kubeconfig)
+        .destructive(!matches!(args.command, Export { .. }));
+    let (client, _) = destination::connect(global, access).await?;
     let (Export { claim, .. } | Import { claim, .. } | Move { claim, .. }) = &args.command;
     let name = claim.strip_prefix("pvc/").unwrap_or(claim).to_owned();
-    let namespace = (args.namespace).unwrap_or_else(|| client.default_namespace().to_owned());
-    for text in [&namespace, &name] {
-        let is_valid = euston_api::names::dns1123_subdomain(text).is_empty();
-        ensure!(
-            is_valid,
-            "{text:?} is not a valid name of a namespace or claim"
-        );
-    }
+    let namespace = client.default_namespace().to_owned();
+    let is_valid = euston_api::names::dns1123_subdomain(&name).is_empty();
+    ensure!(is_valid, "{name:?} is not a valid name of a claim");
     let described = format!("the claim {namespace}/{name}");
     let claim = Claim {
         client,

@@ -1,7 +1,7 @@
 //! Decides what a project is, and writes its `euston.toml`.
 
 use anyhow::{Context, bail};
-use euston_project::SpinManifest;
+use euston_project::{Edition, SpinManifest};
 use euston_spin::MANIFEST_FILE;
 use serde_json::json;
 
@@ -10,16 +10,8 @@ use crate::languages;
 use crate::project::{FILE, workload_name};
 use crate::site::{self, Site};
 use crate::tree::{Tree, depth, extension};
-use euston_project::Adapter;
 
 const GO: &str = "Go's net/http server cannot run, because a Go module has no sockets. Use Spin's Go SDK, with a spin.toml";
-
-const ROLLOUT_CHECK: &str =
-    "# Roll back a release that fails more requests than the previous one.\nrollout-check = true\n";
-const PROTECT_EVENT_PATHS: &str =
-    "# Refuse clients on the paths of subscriptions and schedules.\nprotect-event-paths = true\n";
-const GATEWAY: &str = "\n[gateway]\n# Once a domain has a certificate, redirect HTTP to HTTPS and open no node port.\nhttps-only = true\n";
-const SANDBOX: &str = "\n[sandbox]\n# A new sandbox for each request would be several times slower. Requests in the same sandbox share global variables.\n";
 
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -81,15 +73,11 @@ fn name(original: &str) -> String {
 /// The manifest has the build commands.
 fn spin(tree: &Tree, directory_name: &str) -> anyhow::Result<Plan> {
     let manifest = SpinManifest::parse(tree.text(MANIFEST_FILE)).context(MANIFEST_FILE)?;
-    let name = json!(name(manifest.name.as_deref().unwrap_or(directory_name)));
-    // A command handles no requests to check.
-    let is_command = tree.text(MANIFEST_FILE).contains("trigger.command");
-    let check = if is_command { "" } else { ROLLOUT_CHECK };
-    // It may have been deployed without this file.
-    let stores = "[stores]\n# Key-value buckets of its own. Keys that it has stored stay in the shared ones.\n# bucket-scope = \"application\"\n";
+    let name = name(manifest.name.as_deref().unwrap_or(directory_name));
     Ok(Plan {
         kinds: vec!["Spin"],
-        text: format!("name = {name}\n{check}{PROTECT_EVENT_PATHS}\n{stores}"),
+        // It may have been deployed without this file, so it gets no `bucket-scope`.
+        text: render(&name, None, None),
         warnings: Vec::from_iter(env_file_warning(tree)),
     })
 }
@@ -126,7 +114,8 @@ fn data_warnings(tree: &Tree) -> Vec<String> {
 /// JSON's strings are valid in TOML.
 fn render(name: &str, handler: Option<&Handler>, site: Option<&Site>) -> String {
     let line = |key: &str, value: &str| format!("{key} = {}\n", json!(value));
-    let (mut text, mut build) = (line("name", name), String::new());
+    let edition = format!("edition = {}\n", Edition::LATEST.number());
+    let (mut text, mut build) = (edition + &line("name", name), String::new());
     let mut commands = Vec::new();
     match handler.map(|handler| &handler.build) {
         Some(Build::Adapter {
@@ -143,9 +132,6 @@ fn render(name: &str, handler: Option<&Handler>, site: Option<&Site>) -> String 
         }
         None => {}
     }
-    text += ROLLOUT_CHECK;
-    text += handler.map_or("", |_| PROTECT_EVENT_PATHS);
-    text += GATEWAY;
     commands.extend(site.and_then(|site| site.command.as_deref()));
     if !commands.is_empty() {
         build += &line("command", &commands.join(" && "));
@@ -161,17 +147,9 @@ fn render(name: &str, handler: Option<&Handler>, site: Option<&Site>) -> String 
             ""
         };
     }
-    if let Some(handler) = handler {
+    if handler.is_some() {
+        // The edition's default depends on the cluster, so it does not apply to `--dry-run`.
         text += "\n[stores]\nbucket-scope = \"application\"\n";
-        if let Build::Adapter { adapter, .. } = handler.build {
-            // As in the templates.
-            let requests = if adapter == Adapter::Python {
-                10_000
-            } else {
-                1000
-            };
-            text += &format!("{SANDBOX}requests = {requests}\n");
-        }
     }
     text
 }

@@ -61,7 +61,7 @@ fn the_entry_of_a_python_project_is_found() {
     check(
         &[("app/main.py", FASTAPI), ("test_a.py", FASTAPI)],
         "FastAPI",
-        r#"name = "my-shop"; adapter = "python"; entry = "app/main.py:app"; rollout-check = true; bucket-scope = "application""#,
+        r#"name = "my-shop"; adapter = "python"; entry = "app/main.py:app"; edition = 2; bucket-scope = "application""#,
     );
     check_entry(
         &[("a.py", "api: Starlette = starlette.Starlette(")],
@@ -193,11 +193,9 @@ fn rust_and_spin_projects_keep_their_builds() {
 }
 
 #[test]
-fn a_spin_command_gets_no_rollout_check() {
-    for (trigger, expected) in [("http", true), ("command", false)] {
-        let plan = plan(&[("spin.toml", &format!("[[trigger.{trigger}]]"))]).unwrap();
-        assert_eq!(File::parse(&plan.text).unwrap().rollout_check, expected);
-    }
+fn a_spin_project_leaves_its_settings_to_the_edition() {
+    let plan = plan(&[("spin.toml", "[[trigger.command]]")]).unwrap();
+    assert_eq!(plan.text, "edition = 2\nname = \"my-shop\"\n");
 }
 
 #[test]

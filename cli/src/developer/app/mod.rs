@@ -32,7 +32,13 @@ use crate::common::global::Global;
 /// # Errors
 /// If the application does not exist, or the cluster rejects a request.
 pub(crate) async fn run(args: &AppArgs, global: &Global) -> anyhow::Result<()> {
-    let session = &Session::open(&args.scope, global).await?;
+    let access = args.scope.access();
+    let access = match &args.command {
+        AppCommand::List | AppCommand::Status(_) | AppCommand::Logs(_) => access,
+        AppCommand::Scale(_) | AppCommand::Rollback(_) => access.destructive(true),
+        AppCommand::Delete(args) => access.destructive(true).confirmed(args.yes),
+    };
+    let session = &Session::open(access, global).await?;
     match &args.command {
         AppCommand::List => bounded(status::list(session)).await,
         AppCommand::Status(name) => bounded(status::show(session, name)).await,

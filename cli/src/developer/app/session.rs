@@ -1,4 +1,4 @@
-//! Selects the cluster and the namespace, from the flags, the project in this directory and the context.
+//! What the commands of `euston app` and `euston secret` share.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use clap::Args;
 use euston_api::names;
 use euston_builder::project;
 
-use crate::common::cluster;
+use crate::common::destination::{self, Access, FirstEdition};
 use crate::common::global::Global;
 use crate::common::output::Format;
 use crate::developer::deploy::Target;
@@ -21,6 +21,12 @@ pub(crate) struct Scope {
     /// Namespace [default: that of euston.toml, or of the kubeconfig context]
     #[arg(short, long, global = true, value_parser = namespace)]
     namespace: Option<String>,
+}
+
+impl Scope {
+    pub(crate) fn access(&self) -> Access<'_> {
+        Access::namespaced(self.namespace.as_deref(), FirstEdition::Project)
+    }
 }
 
 fn namespace(text: &str) -> Result<String, String> {
@@ -38,20 +44,18 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) async fn open(scope: &Scope, global: &Global) -> anyhow::Result<Self> {
-        let project = project::current()?;
-        let context = project.as_ref().and_then(|one| one.context.as_deref());
-        let connection = Box::pin(cluster::open(global, context)).await?;
+    pub(crate) async fn open(access: Access<'_>, global: &Global) -> anyhow::Result<Self> {
+        let project = project::current_name()?;
+        let connection = destination::open(global, access).await?;
         if let Some(note) = &connection.passed_over {
             eprintln!("warning: {note}");
         }
-        let namespace = project.as_ref().and_then(|one| one.namespace.as_deref());
-        let target = Target::new(connection, scope.namespace.as_deref().or(namespace));
+        let target = Target::new(connection, None);
         Ok(Self {
             location: format!("namespace {} of {}", target.namespace, target.cluster),
             target,
             format: global.output,
-            project: project.map(|one| one.name),
+            project,
         })
     }
 

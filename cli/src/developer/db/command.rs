@@ -2,9 +2,8 @@
 
 use std::fs::File;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use clap::{Args, Subcommand};
-use euston_builder::project;
 use euston_data::execute::{Response, Value};
 
 use super::client;
@@ -13,13 +12,14 @@ use super::migrations::{self, MigrationsCommand};
 use super::restore::RestoreArgs;
 use super::session::Session;
 use super::transfer::{ExportArgs, ImportArgs};
+use crate::common::destination::{self, Access, FirstEdition};
 use crate::common::global::Global;
+use crate::common::output;
 use crate::common::output::{Format, printable};
-use crate::common::{cluster, output};
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct DbArgs {
-    /// The namespace [default: that of the kubeconfig's context; for migrations, first that of euston.toml]
+    /// The namespace [default: that of the kubeconfig's context; with edition 2 and for migrations, first that of euston.toml]
     #[arg(short, long, global = true)]
     namespace: Option<String>,
     #[command(subcommand)]
@@ -62,28 +62,43 @@ enum DbCommand {
     Undelete(UndeleteArgs),
 }
 
+impl DbArgs {
+    fn access(&self) -> Access<'_> {
+        let namespace = self.namespace.as_deref();
+        let access = Access::namespaced(namespace, FirstEdition::Kubeconfig);
+        match &self.command {
+            DbCommand::List {
+                all_namespaces: true,
+                ..
+            } => Access::cluster(),
+            DbCommand::List { .. } | DbCommand::Export(_) => access,
+            DbCommand::Execute { sql, .. } => access.destructive(!is_one_select(sql)),
+            DbCommand::Migrations(command) => Access::namespaced(namespace, FirstEdition::Project)
+                .destructive(!matches!(command, MigrationsCommand::List(_))),
+            DbCommand::Restore(args) => access.destructive(true).confirmed(args.yes),
+            DbCommand::Import(_) | DbCommand::Delete(_) | DbCommand::Undelete(_) => {
+                access.destructive(true)
+            }
+        }
+    }
+}
+
+/// False when in doubt, as for a semicolon in a string.
+fn is_one_select(sql: &str) -> bool {
+    let verb = sql.split_whitespace().next().unwrap_or_default();
+    verb.eq_ignore_ascii_case("select") && !sql.trim_end().trim_end_matches(';').contains(';')
+}
+
 /// Runs a database command.
 ///
 /// # Errors
 /// When the cluster, the database or the file cannot be used.
 pub(crate) async fn run(args: DbArgs, global: &Global) -> anyhow::Result<()> {
-    // Migrations go where `euston deploy` would apply them.
-    let project = match args.command {
-        DbCommand::Migrations(_) => project::current()?,
-        _ => None,
-    };
-    let (namespace, context) = project.map_or((None, None), |one| (one.namespace, one.context));
-    let context = global.context.clone().or(context);
-    let client = cluster::open(global, context.as_deref()).await?.client;
-    let namespace = args
-        .namespace
-        .or(namespace)
-        .unwrap_or_else(|| client.default_namespace().to_owned());
-    let is_valid = euston_api::names::dns1123_label(&namespace).is_empty();
-    ensure!(is_valid, "{namespace:?} is not a valid name of a namespace");
+    let connection = destination::open(global, args.access()).await?;
     let session = Session {
-        client,
-        namespace,
+        namespace: connection.namespace().to_owned(),
+        context: connection.named_context().map(str::to_owned),
+        client: connection.client,
         format: global.output,
     };
     match args.command {
@@ -108,9 +123,7 @@ pub(crate) async fn run(args: DbArgs, global: &Global) -> anyhow::Result<()> {
                 Format::Text => output::text(&rows(&response)),
             }
         }
-        DbCommand::Migrations(command) => {
-            migrations::run(&command, &session, context.as_deref()).await
-        }
+        DbCommand::Migrations(command) => migrations::run(&command, &session).await,
         DbCommand::Export(args) => args.run(&session).await,
         DbCommand::Import(args) => args.run(&session).await,
         DbCommand::Restore(args) => args.run(&session).await,

@@ -14,7 +14,7 @@ use kube::client::Body;
 use serde_json::json;
 
 use super::history::{self, OLD_SERVER};
-use super::session::{Session, TIMEOUT, request};
+use super::session::{Session, TIMEOUT, request, target_flags};
 use crate::common::output::{self, Format};
 use crate::common::streaming;
 
@@ -82,9 +82,9 @@ impl DeleteArgs {
                 &json!({"namespace": namespace, "name": name, "deleted": true, "keptUntil": until}),
             );
         }
-        let undo = until.map(|until| {
-            format!("To undo, until {until:.0}: euston db undelete -n {namespace} {name}\n")
-        });
+        let flags = target_flags(namespace, session.context.as_deref());
+        let undo = until
+            .map(|until| format!("To undo, until {until:.0}: euston db undelete {flags} {name}\n"));
         output::text(&format!(
             "{} {name}\n{}",
             if self.purge { "Erased" } else { "Deleted" },

@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, civil};
 use serde_json::json;
 
 use super::history::{self, OLD_SERVER};
-use super::session::Session;
+use super::session::{Session, target_flags};
 use crate::common::output::{self, Format};
 
 #[derive(Args, Debug, Clone)]
@@ -25,7 +25,7 @@ pub(super) struct RestoreArgs {
     target: Option<String>,
     /// Do not ask for confirmation
     #[arg(short, long)]
-    yes: bool,
+    pub(super) yes: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -138,9 +138,10 @@ impl RestoreArgs {
             .as_ref()
             .map(|_| format!(" as {}", target.name()))
             .unwrap_or_default();
+        let flags = target_flags(namespace, session.context.as_deref());
         let undo = done.undo.map(|time| {
             format!(
-                "To undo: euston db restore -n {namespace} {} --to {time}\n",
+                "To undo: euston db restore {flags} {} --to {time}\n",
                 target.name()
             )
         });

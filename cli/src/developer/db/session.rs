@@ -16,7 +16,15 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) struct Session {
     pub(super) client: kube::Client,
     pub(super) namespace: String,
+    /// If a flag or the project named one.
+    pub(super) context: Option<String>,
     pub(super) format: Format,
+}
+
+/// The flags that make a printed command address the same cluster and namespace from any directory.
+pub(super) fn target_flags(namespace: &str, context: Option<&str>) -> String {
+    let context = context.map(|name| format!(" --context '{}'", name.replace('\'', r"'\''")));
+    format!("-n {namespace}{}", context.unwrap_or_default())
 }
 
 pub(super) async fn request<T>(work: impl Future<Output = kube::Result<T>>) -> anyhow::Result<T> {

@@ -320,7 +320,12 @@ async fn bucket_scope(
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<BucketScope> {
     let before = buckets::scope_of(previous);
-    let scope = args.bucket_scope.unwrap_or(before);
+    let scope = match args.bucket_scope {
+        None if previous.is_null() => {
+            super::first_scope::choose(target, args, plan, warnings).await?
+        }
+        given => given.unwrap_or(before),
+    };
     if scope != before
         && scope == BucketScope::Application
         && let Some(why) = why_disabled(&target.client).await?

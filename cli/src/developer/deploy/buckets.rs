@@ -24,7 +24,7 @@ pub(super) fn scope_of(workload: &Value) -> BucketScope {
 }
 
 /// The buckets that a workload uses. Every .wasm file is allowed `default`, so that alone does not count.
-fn used_by(workload: &Value) -> BTreeSet<&str> {
+pub(super) fn used_by(workload: &Value) -> BTreeSet<&str> {
     let containers = items(&workload["spec"]["template"]["spec"]["containers"]).iter();
     let mut env = containers.flat_map(|container| items(&container["env"]));
     let uses_buckets = workload["metadata"]["annotations"][SCOPE_ANNOTATION].is_string()

@@ -1,8 +1,9 @@
 //! `euston deploy`: from a project or a built guest to a URL. See docs/guides/deploy.md.
 //!
 //! - `settings` completes the flags from `euston.toml`, `build` runs the build, and `artifact` reads its result.
+//!   `edition` adds the defaults that suit the guest.
 //! - `plan` and `manifests` decide what to run, and `reset` how an existing workload changes. `events` has its Triggers and PingSources,
-//!   and `gateway` the settings of its Ingress.
+//!   and `gateway` its domains and protections. `exposure` validates the Service and the Ingress that follow from those.
 //! - `rollout` runs `apply` and `wait`, and then verifies the addresses with `url` and `domains`.
 
 mod apply;
@@ -13,9 +14,11 @@ mod build;
 mod changes;
 mod data;
 mod domains;
+mod edition;
 pub(crate) mod event_warnings;
 pub(crate) mod events;
 mod exposure;
+mod first_scope;
 mod gateway;
 pub(crate) mod json;
 mod logs;
@@ -36,7 +39,7 @@ mod variables;
 mod wait;
 mod watch;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use serde_json::{Value, json};
 
 pub(crate) use self::args::DeployArgs;
@@ -44,7 +47,8 @@ use self::artifact::Artifact;
 use self::data::Migrations;
 pub(crate) use self::reset::RESTARTS;
 pub(crate) use self::target::Target;
-use crate::common::cluster::{self, Connection};
+use crate::common::cluster::Connection;
+use crate::common::destination::{self, Access, FirstEdition};
 use crate::common::global::Global;
 use crate::common::output::{self, Format};
 use crate::common::signals::Signals;
@@ -54,9 +58,12 @@ use crate::common::signals::Signals;
 /// # Errors
 /// If the build fails, the guest cannot run, the cluster rejects the workload, or its pods do not start.
 pub(crate) async fn run(flags: &DeployArgs, global: &Global) -> anyhow::Result<()> {
-    let args = flags.with_project()?;
+    let mut args = flags.with_project()?;
+    let access = Access::namespaced(flags.namespace.as_deref(), FirstEdition::Project)
+        .for_path(&flags.path)
+        .destructive(!flags.sqlite.is_empty());
     if args.watch {
-        let connection = connect(&args, global).await?;
+        let connection = connect(access, global).await?;
         let mut signals = Signals::new()?;
         return tokio::select! {
             result = Box::pin(watch::run(flags, &args, global, connection)) => result,
@@ -64,17 +71,17 @@ pub(crate) async fn run(flags: &DeployArgs, global: &Global) -> anyhow::Result<(
         };
     }
     let Some(build) = build::of(&args)? else {
-        return Box::pin(once(&args, global)).await;
+        return Box::pin(once(&mut args, access, global)).await;
     };
     if !args.dry_run {
         // A missing cluster is reported before a long build.
-        cluster::open(global, args.context()).await?;
+        destination::open(global, access.destructive(false)).await?;
     }
     // Dropping the build ends its processes.
     let mut signals = Signals::new()?;
     let work = async {
         build.run().await?;
-        once(&args, global).await
+        once(&mut args, access, global).await
     };
     tokio::select! {
         result = Box::pin(work) => result,
@@ -82,8 +89,11 @@ pub(crate) async fn run(flags: &DeployArgs, global: &Global) -> anyhow::Result<(
     }
 }
 
-async fn once(args: &DeployArgs, global: &Global) -> anyhow::Result<()> {
-    let artifact = Artifact::load(args).await?;
+async fn once(args: &mut DeployArgs, access: Access<'_>, global: &Global) -> anyhow::Result<()> {
+    if args.dry_run {
+        args.namespace = destination::namespace(global, access)?;
+    }
+    let artifact = edition::load(args).await?;
     let Artifact { source, plan, .. } = &artifact;
     artifact.print_warnings();
     if args.dry_run {
@@ -95,17 +105,26 @@ async fn once(args: &DeployArgs, global: &Global) -> anyhow::Result<()> {
         if plan.events.is_some() && args.namespace.is_none() {
             eprintln!("warning: K_SINK assumes the namespace default; use --namespace");
         }
+        if let Some(warning) = edition::dry_run_warning(args, plan) {
+            eprintln!("warning: {warning}");
+        }
         return print(&manifests::plain(plan, args)?, global.output);
     }
-    let target = Target::new(connect(args, global).await?, args.namespace.as_deref());
+    let connection = connect(access, global).await?;
+    let context = global.context.as_deref().or(args.context());
+    ensure!(
+        args.project.is_none() || connection.named_context() == context,
+        "the project's context changed during the build; deploy again"
+    );
+    let target = Target::new(connection, args.namespace.as_deref());
     let migrated = &mut Migrations::new();
     let deployed = Box::pin(rollout::run(&target, args, source, plan, migrated)).await?;
     deployed.print(&target, global.output)
 }
 
 /// Names the cluster before anything is changed in it.
-async fn connect(args: &DeployArgs, global: &Global) -> anyhow::Result<Connection> {
-    let connection = cluster::open(global, args.context()).await?;
+async fn connect(access: Access<'_>, global: &Global) -> anyhow::Result<Connection> {
+    let connection = destination::open(global, access).await?;
     if global.output == Format::Text {
         eprintln!("Deploying to {connection}");
     }

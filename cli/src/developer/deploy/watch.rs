@@ -16,7 +16,7 @@ use super::artifact::Artifact;
 use super::changes::{Snapshot, Watched};
 use super::data::Migrations;
 use super::target::Target;
-use super::{logs, manifests, rollout};
+use super::{edition, logs, manifests, rollout};
 use crate::common::cluster::{self, Connection};
 use crate::common::global::Global;
 use crate::common::output;
@@ -122,7 +122,7 @@ impl Watcher<'_> {
     async fn update(&mut self) -> anyhow::Result<(Inputs, Option<anyhow::Error>)> {
         loop {
             let before = self.inputs();
-            let args = match self.settings() {
+            let mut args = match self.settings() {
                 Ok((args, build)) => {
                     if self.build(build).await {
                         // The build wrote the inputs, and the settings may have changed meanwhile.
@@ -138,7 +138,7 @@ impl Watcher<'_> {
             if self.built.as_ref().is_some_and(|built| !built.succeeded) {
                 return Ok((before, None));
             }
-            let loaded = Artifact::load(&args)
+            let loaded = edition::load(&mut args)
                 .await
                 .and_then(|artifact| Ok((manifests::plain(&artifact.plan, &args)?, artifact)));
             match loaded {

@@ -7,8 +7,7 @@ use anyhow::{Context, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand, value_parser};
-use euston_api::names::{dns1123_label, dns1123_subdomain};
-use euston_builder::project;
+use euston_api::names::dns1123_subdomain;
 use euston_event_service::protocol::{LIST_MAX, TailLine};
 use euston_events::config::{Kind, Name, SubscriptionKey};
 use euston_events::{DELAY_ATTRIBUTE, EVENT_BYTES_MAX, Event};
@@ -19,9 +18,10 @@ use serde_json::{Value, json};
 
 use super::backlog;
 use super::client::{self, Refused, Tail};
+use crate::common::destination::{self, Access, FirstEdition};
 use crate::common::global::Global;
 use crate::common::output::{Format, printable};
-use crate::common::{cluster, output, parse};
+use crate::common::{output, parse};
 
 /// How long `tail` tries to continue after its stream has ended.
 const RECONNECT_MAX: Duration = Duration::from_secs(60);
@@ -31,7 +31,7 @@ const CELL_CHARS_MAX: usize = 60;
 
 #[derive(Args, Debug, Clone)]
 pub(crate) struct EventArgs {
-    /// The namespace [default: that of the kubeconfig's context; for pause, resume and purge, first that of euston.toml]
+    /// The namespace [default: that of the kubeconfig's context; with edition 2 and for pause, resume and purge, first that of euston.toml]
     #[arg(short, long, global = true)]
     namespace: Option<String>,
     #[command(subcommand)]
@@ -147,21 +147,18 @@ fn subscription(text: &str) -> Result<(Kind, String), &'static str> {
 /// # Errors
 /// When the event is invalid, or the cluster refuses the request.
 pub(crate) async fn run(args: EventArgs, global: &Global) -> anyhow::Result<()> {
-    // The other commands were released with the kubeconfig's namespace as their default.
-    let project = match args.command {
-        EventCommand::Pause(_) | EventCommand::Resume(_) | EventCommand::Purge(_) => {
-            project::current()?
+    let (first_edition, is_destructive) = match args.command {
+        EventCommand::Pause(_) | EventCommand::Resume(_) => (FirstEdition::Project, false),
+        EventCommand::Purge(_) => (FirstEdition::Project, true),
+        EventCommand::Tail { .. } | EventCommand::DeadLetters(DeadLetterCommand::List { .. }) => {
+            (FirstEdition::Kubeconfig, false)
         }
-        _ => None,
+        // A delivery cannot be undone.
+        EventCommand::Send(_) | EventCommand::DeadLetters(_) => (FirstEdition::Kubeconfig, true),
     };
-    let (namespace, context) = project.map_or((None, None), |one| (one.namespace, one.context));
-    let client = cluster::open(global, context.as_deref()).await?.client;
-    let namespace = args
-        .namespace
-        .or(namespace)
-        .unwrap_or_else(|| client.default_namespace().to_owned());
-    let is_valid = dns1123_label(&namespace).is_empty();
-    ensure!(is_valid, "{namespace:?} is not a valid name of a namespace");
+    let access = Access::namespaced(args.namespace.as_deref(), first_edition);
+    let (client, _) = destination::connect(global, access.destructive(is_destructive)).await?;
+    let namespace = client.default_namespace().to_owned();
     let key = |Target { of: (kind, name) }| SubscriptionKey {
         kind,
         name: Name::new(&namespace, &name),

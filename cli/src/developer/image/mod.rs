@@ -17,9 +17,10 @@ use euston_images::{ImageClient, Listed, Pushed, Reference, names_server};
 use serde::Serialize;
 use serde_json::json;
 
+use crate::common::destination::{self, Access};
 use crate::common::global::Global;
+use crate::common::output;
 use crate::common::output::Format;
-use crate::common::{cluster, output};
 pub(crate) use args::ImageCommand;
 pub(crate) use source::Source;
 
@@ -40,7 +41,13 @@ pub(crate) async fn run(command: ImageCommand, global: &Global) -> anyhow::Resul
     if let ImageCommand::Inspect { name } = &command {
         return inspect(name, global).await;
     }
-    let (client, url) = cluster::connect(global).await?;
+    let access = match &command {
+        ImageCommand::Push { file, .. } => Access::cluster().for_path(file),
+        ImageCommand::Delete { .. } => Access::cluster().destructive(true),
+        ImageCommand::Prune { dry_run, .. } => Access::cluster().destructive(!dry_run),
+        ImageCommand::List | ImageCommand::Inspect { .. } => Access::cluster(),
+    };
+    let (client, url) = destination::connect(global, access).await?;
     let images = ImageClient::new(client);
     let done = execute(command, &images, &url, global.output).await;
     done.map_err(|e| in_cluster(&e, &url))
@@ -64,7 +71,7 @@ async fn inspect(name: &str, global: &Global) -> anyhow::Result<()> {
     let report = if let Some(file) = inspect::file(name) {
         inspect::of_file(&file).await?
     } else {
-        let cluster = cluster::connect(global).await;
+        let cluster = destination::connect(global, Access::cluster()).await;
         let name = cluster
             .as_ref()
             .map_or(name, |(_, url)| local_name(name, url));

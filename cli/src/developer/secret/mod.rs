@@ -85,7 +85,8 @@ fn split(words: &[String]) -> anyhow::Result<(Option<&str>, &str)> {
 /// # Errors
 /// If the value cannot be read, or the cluster rejects a request.
 pub(crate) async fn run(args: &SecretArgs, global: &Global) -> anyhow::Result<()> {
-    let session = &Session::open(&args.scope, global).await?;
+    let is_destructive = !matches!(args.command, SecretCommand::List);
+    let session = &Session::open(args.scope.access().destructive(is_destructive), global).await?;
     match &args.command {
         SecretCommand::List => bounded(list(session)).await,
         SecretCommand::Set {

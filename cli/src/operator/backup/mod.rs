@@ -22,10 +22,11 @@ use http::Method;
 use jiff::Timestamp;
 use serde_json::json;
 
+use crate::common::destination::{self, Access};
 use crate::common::global::Global;
 use crate::common::output::Format;
 use crate::common::parse::duration;
-use crate::common::{cluster, output, streaming};
+use crate::common::{output, streaming};
 use flags::IdentityArgs;
 pub(crate) use flags::{FromBackupArgs, S3Args, ScheduleArgs};
 
@@ -150,7 +151,7 @@ async fn save(
         }
         .to_string()
     });
-    let (client, url) = cluster::connect(global).await?;
+    let (client, url) = destination::connect(global, Access::cluster()).await?;
     let (archive, scratch) = (location.describe(&name), scratch()?);
     let saved = async {
         let request = (Method::GET, &*format!("{ARCHIVE_PATH}?volumes=true"));

@@ -17,10 +17,11 @@ use http::Method;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
+use crate::common::destination::{self, Access};
 use crate::common::global::Global;
+use crate::common::output;
 use crate::common::output::Format;
 use crate::common::parse::duration;
-use crate::common::{cluster, output};
 
 /// For one request, in which the server queries every machine.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(280);
@@ -80,7 +81,12 @@ pub(crate) async fn run(command: CertificateCommand, global: &Global) -> anyhow:
     {
         return show(&read_dir(dir)?, Vec::new(), global.output);
     }
-    let (client, url) = cluster::connect(global).await?;
+    let rotates = matches!(
+        command,
+        CertificateCommand::Rotate { .. } | CertificateCommand::RotateCa(_)
+    );
+    let access = Access::cluster().destructive(rotates);
+    let (client, url) = destination::connect(global, access).await?;
     let cluster = Cluster { client, url };
     match command {
         CertificateCommand::Check { .. } => show(

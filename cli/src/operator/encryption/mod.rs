@@ -12,9 +12,10 @@ use euston_plane::encryption::report::{PATH, Report};
 use http::Request;
 use serde_json::json;
 
+use crate::common::destination::{self, Access};
 use crate::common::global::Global;
+use crate::common::output;
 use crate::common::output::Format;
-use crate::common::{cluster, output};
 pub(crate) use flags::EncryptionArgs;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(280);
@@ -62,6 +63,7 @@ pub(crate) enum EncryptionCommand {
 /// # Errors
 /// When the cluster cannot be reached or refuses, or a server needs attention.
 pub(crate) async fn run(command: EncryptionCommand, global: &Global) -> anyhow::Result<()> {
+    let access = Access::cluster().destructive(!matches!(command, EncryptionCommand::Status));
     let request = match command {
         EncryptionCommand::Status => Request::get(PATH),
         EncryptionCommand::Enable => Request::post(format!("{PATH}/enable")),
@@ -76,7 +78,7 @@ pub(crate) async fn run(command: EncryptionCommand, global: &Global) -> anyhow::
             };
         }
     };
-    let (client, url) = cluster::connect(global).await?;
+    let (client, url) = destination::connect(global, access).await?;
     let response = tokio::time::timeout(REQUEST_TIMEOUT, client.request(request.body(Vec::new())?));
     let response = response.await.with_context(|| {
         format!("{url} did not respond within {REQUEST_TIMEOUT:?}; a migration continues, see `euston encryption status`")

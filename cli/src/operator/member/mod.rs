@@ -13,6 +13,7 @@ use euston_plane::server::removal::protocol::Options;
 use euston_plane::server::retirement::service::{PATH, Proof};
 use serde_json::json;
 
+use crate::common::destination::{self, Access};
 use crate::common::global::Global;
 use crate::common::output::Format;
 use crate::common::{cluster, output};
@@ -71,7 +72,14 @@ pub(crate) enum AlarmCommand {
 /// # Errors
 /// When there is no cluster, or it refuses.
 pub(crate) async fn run(command: MemberCommand, global: &Global) -> anyhow::Result<()> {
-    let (client, url) = cluster::connect(global).await?;
+    let is_destructive = matches!(
+        command,
+        MemberCommand::Remove { .. }
+            | MemberCommand::Retire { .. }
+            | MemberCommand::Alarm(AlarmCommand::Disarm)
+    );
+    let access = Access::cluster().destructive(is_destructive);
+    let (client, url) = destination::connect(global, access).await?;
     cluster::ca_of_servers(&client, &url).await?;
     let members = match command {
         MemberCommand::List => list_members(&client).await?,

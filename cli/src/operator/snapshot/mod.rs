@@ -19,6 +19,7 @@ use raft_store::{NewGroup, SnapshotFormat, SnapshotStatus, Txn, revisions_to_ski
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
+use crate::common::destination::{self, Access};
 use crate::common::global::Global;
 use crate::common::output::Format;
 use crate::common::{cluster, output};
@@ -85,7 +86,7 @@ async fn save(file: &Path, global: &Global) -> anyhow::Result<()> {
     if file.exists() {
         bail!("cannot save a snapshot as {shown}: the file exists; choose another name");
     }
-    let (client, url) = cluster::connect(global).await?;
+    let (client, url) = destination::connect(global, Access::cluster()).await?;
     cluster::ca_of_servers(&client, &url).await?;
     let attempt = || format!("cannot save a snapshot of {url} as {shown}");
     let request = Request::get(PATH).body(crate::common::streaming::unrepeatable(None).await?)?;

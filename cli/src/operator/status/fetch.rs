@@ -144,7 +144,7 @@ impl Query<'_> {
         let mut results = FuturesUnordered::from_iter(urls.map(|url| async move {
             let ask = async {
                 self.ask(
-                    &cluster::other_server(global, url)
+                    &cluster::other_server(global, connection, url)
                         .await
                         .map_err(Error::of)?,
                 )

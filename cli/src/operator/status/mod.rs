@@ -9,9 +9,10 @@ use anyhow::{bail, ensure};
 use euston_health::report::Report;
 use tokio::time::{Instant, sleep};
 
+use crate::common::destination::{self, Access};
 use crate::common::global::Global;
 use crate::common::output::{self, Format};
-use crate::common::{cluster, parse};
+use crate::common::parse;
 
 pub(crate) use fetch::{problems, servers};
 pub(crate) use text::describe;
@@ -41,7 +42,7 @@ fn name(text: &str) -> Result<String, String> {
 /// # Errors
 /// When something is broken or the machine may not be stopped, after the report is printed.
 pub(crate) async fn run(args: &StatusArgs, global: &Global) -> anyhow::Result<()> {
-    let connection = Box::pin(cluster::open(global, None)).await?;
+    let connection = destination::open(global, Access::cluster()).await?;
     output::warnings(connection.passed_over.as_slice());
     let query = fetch::Query {
         namespace: args.namespace.as_deref(),

@@ -1,12 +1,14 @@
 //! The format of `euston.toml`; see docs/reference/euston-toml.md. No I/O.
 //!
 //! - `settings`, `file`, `content` and `events` list the keys, and `reader` reads them with their line numbers.
+//! - `edition` has the defaults that depend on the edition.
 //! - [`values`] parses the values that keys share with the flags of `euston deploy`.
 //! - `env_file` parses the files of `env-files`.
 //! - `migrations` decides what runs from a directory of SQL migrations.
 //! - `spin` reads the name and the build commands of a `spin.toml`.
 
 mod content;
+mod edition;
 #[doc(hidden)]
 pub mod env_file;
 mod events;
@@ -22,6 +24,7 @@ mod spin;
 pub mod values;
 
 pub use content::{Adapter, Site};
+pub use edition::{Defaults, Edition};
 pub use events::{Events, Schedule, Subscription};
 pub use file::File;
 pub use gateway::Gateway;

@@ -90,6 +90,13 @@ impl<'a> Reader<'a> {
         Ok(value.is_some_and(|value| value.get_ref().as_table().is_some()))
     }
 
+    /// Does not count as reading the key.
+    pub(crate) fn has(&mut self, key: &'static str) -> Result<bool> {
+        let value = self.find(key)?;
+        self.known.pop();
+        Ok(value.is_some())
+    }
+
     fn parsed<T>(
         &self,
         key: &str,

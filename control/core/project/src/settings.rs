@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::content::{self, Adapter, Site};
+use crate::edition::{Defaults, Edition};
 use crate::events::Events;
 use crate::file::File;
 use crate::gateway::Gateway;
@@ -21,6 +22,9 @@ pub(crate) type Annotations = BTreeMap<String, BTreeMap<String, String>>;
 #[allow(missing_docs)] // docs/reference/euston-toml.md describes each key
 pub struct Settings {
     pub base: File,
+    pub edition: Edition,
+    /// The other fields do not include these.
+    pub defaults: Defaults,
     /// Labels of databases, and their directories.
     pub migrations: Vec<(String, PathBuf)>,
     pub adapter: Option<Adapter>,
@@ -57,6 +61,8 @@ impl Settings {
     pub fn parse(text: &str) -> Result<Self, Invalid> {
         let root = reader::parse(text)?;
         let mut keys = Reader::new(text, &root);
+        // First, because a later edition may allow other values.
+        let edition = Edition::read(&mut keys)?;
         let mut base = File::read(&mut keys)?;
         let (mut subscription_annotations, mut schedule_annotations) = Default::default();
         base.events = Events::read(
@@ -64,10 +70,13 @@ impl Settings {
             &mut subscription_annotations,
             &mut schedule_annotations,
         )?;
+        let adapter = keys.string("build.adapter", Adapter::parse)?;
         let settings = Self {
             base,
+            edition,
+            defaults: Defaults::read(&mut keys, edition, adapter)?,
             migrations: migrations(&mut keys)?,
-            adapter: keys.string("build.adapter", Adapter::parse)?,
+            adapter,
             entry: keys.string("build.entry", values::nonempty)?,
             files: keys.entries("files", content::file)?,
             site: Site::read(&mut keys)?,

@@ -114,7 +114,7 @@ fn the_command_line_imports_only_lower_layers() {
         "cli/src",
         "common",
         &[
-            &["streaming"],
+            &["destination", "streaming"],
             &["acme", "cluster"],
             &["global"],
             &["logging", "signals"],

@@ -81,12 +81,12 @@ impl Choice {
 
 /// The databases that the project in the current directory migrates, with their directories.
 fn of_project() -> anyhow::Result<Vec<(String, PathBuf)>> {
-    let (Some(Project { file, .. }), Some(identity)) =
-        (Project::find(Path::new("."))?, project::current()?)
+    let (Some(Project { file, .. }), Some(name)) =
+        (Project::find(Path::new("."))?, project::current_name()?)
     else {
         return Ok(Vec::new());
     };
-    let annotations = BTreeMap::from([(APPLICATION_ANNOTATION.to_owned(), identity.name)]);
+    let annotations = BTreeMap::from([(APPLICATION_ANNOTATION.to_owned(), name)]);
     let bindings = Bindings::of(&annotations)?.context("the project has no name")?;
     let database = |label: &String| match file.databases.iter().find(|(shared, _)| shared == label)
     {
@@ -131,7 +131,6 @@ impl Source {
 pub(in crate::developer::db) async fn run(
     command: &MigrationsCommand,
     session: &Session,
-    context: Option<&str>,
 ) -> anyhow::Result<()> {
     use MigrationsCommand::{Apply, List, Mark};
     let (List(source) | Apply(source) | Mark { source, .. }) = command;
@@ -142,6 +141,7 @@ pub(in crate::developer::db) async fn run(
         anyhow::Ok(match command {
             List(_) => list(&Plan::new(&folder.migrations, &ledger.records)),
             Apply(_) => {
+                let context = session.context.as_deref();
                 let applied = ledger.apply(&folder, context, &mut warnings).await?;
                 (
                     json!({"applied": applied}),

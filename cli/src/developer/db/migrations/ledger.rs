@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::folder::{Folder, Migration};
 use super::plan::{self, Plan, Record, State};
+use crate::developer::db::session::target_flags;
 use crate::developer::db::{client, history};
 
 const TABLE: &str = "_euston_migrations";
@@ -181,9 +182,7 @@ impl<'a> Ledger<'a> {
         let (pending, mut applied) = (plan.pending()?, Vec::new());
         warnings.extend(plan.warnings());
         let (namespace, database) = (self.name.namespace(), self.name.name());
-        let context = context
-            .map(|name| format!(" --context '{}'", name.replace('\'', r"'\''")))
-            .unwrap_or_default();
+        let flags = target_flags(namespace, context);
         for file in pending {
             if self.has_applied(file) {
                 continue;
@@ -206,9 +205,7 @@ impl<'a> Ledger<'a> {
             }
             let undo = match restore_to {
                 Some(time) => {
-                    format!(
-                        "To undo it: euston db restore {database} -n {namespace}{context} --to {time}"
-                    )
+                    format!("To undo it: euston db restore {database} {flags} --to {time}")
                 }
                 None => "The database keeps no history to undo it".to_owned(),
             };
