@@ -80,6 +80,11 @@ impl EventPaths {
             || !(self.protected.cover(path) || self.protected_root.cover(path) && !is_page())
     }
 
+    /// Whether clients may not even read the path.
+    pub(crate) fn protects(&self, path: &str) -> bool {
+        self.protected.cover(path)
+    }
+
     /// Gives a delivery the path of this pod's release, which may differ from its Trigger's during a rollout. Returns false if
     /// it is for the pods of the previous release.
     pub(crate) fn route(&self, request: &mut Request<Body>, delivery: &EventDelivery) -> bool {

@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use euston_network::internal::EventDelivery;
 use euston_network::{Body, CPU_BOUND, HttpHandler, SendError, Undelivered, plain, restore_scheme};
 use euston_sandbox::{Container, HandleError, HandlerStart, Permission};
+use euston_site::names;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Body as _;
@@ -23,6 +24,7 @@ use tokio::sync::Notify;
 /// Requests for a suspended pod, new or in flight, wait this long before they fail. Usually the servers were only busy.
 const SUSPENSION_MAX: Duration = Duration::from_secs(2);
 
+const ONLY_EVENTS: &str = "this path takes only event deliveries";
 const SUSPENDED: &str = "the pod is suspended: its node has lost contact with the control plane";
 
 /// The request timeout, and the optional ones of its response.
@@ -110,6 +112,17 @@ impl Listener {
         )
         .with_site(self.site.clone())
         .for_standby()
+    }
+
+    /// Refuses a response of the site that was rewritten to a path for events.
+    fn unless_event_path(&self, response: Response<Body>) -> Response<Body> {
+        if let Some(paths) = &self.event_paths
+            && let Some((_, file)) = names::rewritten(response.headers())
+            && names::aliases(file).any(|path| paths.protects(path))
+        {
+            return plain(StatusCode::FORBIDDEN, ONLY_EVENTS);
+        }
+        response
     }
 
     async fn forward(&self, mut request: Request<Body>) -> Result<Response<Body>, HandleError> {
@@ -257,10 +270,7 @@ impl HttpHandler for Listener {
         let delivery = request.extensions_mut().remove::<EventDelivery>();
         if let Some(paths) = &self.event_paths {
             if !paths.allows(&request, delivery.as_ref()) {
-                return Ok(plain(
-                    StatusCode::FORBIDDEN,
-                    "this path takes only event deliveries",
-                ));
+                return Ok(plain(StatusCode::FORBIDDEN, ONLY_EVENTS));
             }
             if delivery
                 .as_ref()
@@ -279,10 +289,12 @@ impl HttpHandler for Listener {
         }
         // Before the recorder, whose few samples are for the handler.
         let mut page = None;
-        if let Some(site) = &self.site {
+        if let Some(site) = &self.site
+            && (delivery.is_none() || !site.has_handler)
+        {
             let (head, body) = request.into_parts();
             match site.serve(&head).await {
-                Served::Response(response) => return Ok(response),
+                Served::Response(response) => return Ok(self.unless_event_path(response)),
                 Served::Passed(wanted) => page = wanted,
             }
             request = Request::from_parts(head, body);
@@ -319,7 +331,8 @@ impl HttpHandler for Listener {
         if response.status() == StatusCode::NOT_FOUND
             && let (Some(site), Some(page)) = (&self.site, page)
         {
-            response = Box::pin(site.fallback(page)).await.unwrap_or(response);
+            let page = Box::pin(site.fallback(page)).await;
+            response = page.map_or(response, |page| self.unless_event_path(page));
         }
         if asks_if_cpu_bound {
             let answer = u16::from(self.container.is_cpu_bound());

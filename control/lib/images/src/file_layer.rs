@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -57,11 +57,18 @@ impl FileLayer {
         }
     }
 
+    /// Adds a file with this content.
+    ///
+    /// # Errors
+    /// If the path is absolute or has `..`.
+    pub fn add_content(&mut self, path: &Path, content: &[u8]) -> io::Result<()> {
+        let mut header = header(EntryType::Regular, content.len() as u64);
+        self.archive.append_data(&mut header, path, content)
+    }
+
     pub(crate) fn of_roles(roles: &FileRoles) -> io::Result<Self> {
-        let (mut layer, json) = (Self::new(false), serde_json::to_vec(roles)?);
-        let mut header = header(EntryType::Regular, json.len() as u64);
-        let path = PathBuf::from(roles::FILE);
-        layer.archive.append_data(&mut header, path, &json[..])?;
+        let mut layer = Self::new(false);
+        layer.add_content(Path::new(roles::FILE), &serde_json::to_vec(roles)?)?;
         Ok(layer)
     }
 

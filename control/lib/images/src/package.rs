@@ -1,5 +1,7 @@
 //! An image assembled in memory, ready to push.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use euston_spin::Project;
 use jiff::Timestamp;
@@ -18,7 +20,7 @@ pub struct Package {
     config_type: &'static str,
     config: Value,
     created: Option<String>,
-    auto_prune: bool,
+    annotations: BTreeMap<&'static str, String>,
 }
 
 impl std::fmt::Debug for Package {
@@ -53,7 +55,7 @@ impl Package {
             config_type: WASM_CONFIG,
             config,
             created: None,
-            auto_prune: false,
+            annotations: BTreeMap::new(),
         })
     }
 
@@ -75,7 +77,7 @@ impl Package {
             config_type: IMAGE_CONFIG,
             config,
             created: None,
-            auto_prune: false,
+            annotations: BTreeMap::new(),
         })
     }
 
@@ -106,7 +108,7 @@ impl Package {
             config_type: IMAGE_CONFIG,
             config,
             created: None,
-            auto_prune: false,
+            annotations: BTreeMap::new(),
         })
     }
 
@@ -120,9 +122,30 @@ impl Package {
 
     /// Has the cluster's registry remove the image once it has no tag and nothing uses it. This changes its digest.
     #[must_use]
-    pub fn auto_pruned(mut self) -> Self {
-        self.auto_prune = true;
+    pub fn auto_pruned(self) -> Self {
+        self.annotated(AUTO_PRUNE, "true")
+    }
+
+    /// Adds an annotation to its manifest.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn annotated(mut self, key: &'static str, value: &str) -> Self {
+        self.annotations.insert(key, value.to_owned());
         self
+    }
+
+    /// Adds a layer to the result of [`Self::with_files`].
+    ///
+    /// # Errors
+    /// When the archive cannot be completed.
+    #[doc(hidden)]
+    pub fn with_layer(mut self, files: FileLayer) -> std::io::Result<Self> {
+        let (layer, diff_id) = files.finish()?;
+        self.layers.push(layer);
+        if let Some(Value::Array(all)) = self.config.pointer_mut("/rootfs/diff_ids") {
+            all.push(json!(diff_id));
+        }
+        Ok(self)
     }
 
     /// The digest of its manifest.
@@ -155,8 +178,8 @@ impl Package {
         if let Some(created) = &self.created {
             manifest["annotations"] = json!({CREATED: created});
         }
-        if self.auto_prune {
-            manifest["annotations"][AUTO_PRUNE] = json!("true");
+        for (key, value) in &self.annotations {
+            manifest["annotations"][key] = json!(value);
         }
         manifest.to_string().into()
     }

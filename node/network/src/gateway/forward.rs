@@ -5,6 +5,7 @@ use super::entry::{Asked, Entry};
 use super::guard::refuse_source;
 use super::ingress::port_ref;
 use super::pipeline::{Pipeline, Resources};
+use super::rewritten::Routed;
 use super::routes::{Found, Routes};
 use crate::body::{Body, empty, full, plain, shed};
 use crate::extensions::Admitted;
@@ -107,6 +108,7 @@ impl Connection {
             headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
             headers.insert(header::UPGRADE, protocol.clone());
         }
+        let sent = head.uri.path_and_query().cloned();
         let (body, activity) = with_read_timeout(boxed(body));
         let is_alone = found.restricted.is_empty() && found.canary.is_none();
         let response = match found.entry.as_deref() {
@@ -133,6 +135,15 @@ impl Connection {
             }
             None => Box::pin(self.unmatched(client, &found, Request::from_parts(head, body))).await,
         };
+        let routed = Routed {
+            routes: &self.routes,
+            socket: self.socket,
+            tls: client.tls,
+            host: authority.host(),
+            path: sent.as_ref().map_or("/", PathAndQuery::path),
+            found: &found,
+        };
+        let response = routed.check(response);
         match response.status() {
             StatusCode::SWITCHING_PROTOCOLS => self.switch(response, later),
             _ => activity.follow(response),

@@ -9,6 +9,7 @@
 //! - [`client`] identifies a client, also behind a proxy that uses headers or the [`proxy_protocol`].
 //! - [`forward`] converts requests and responses between clients and pods. For a rule with more than a backend,
 //!   [`pipeline`] runs each [`guard`] and [`filter`] around that, and writes the [`access_log`].
+//! - [`rewritten`] keeps a site's files under their own protections.
 //! - [`listen`] owns the ports and connections, and [`sockets`] opens those of Gateways.
 //!
 //! Rules and certificates are looked up for each request and each handshake, so a change closes no
@@ -31,6 +32,7 @@ mod path;
 mod pipeline;
 mod proxy_protocol;
 mod restriction;
+mod rewritten;
 mod routes;
 mod sockets;
 #[cfg(test)]

@@ -1,14 +1,13 @@
 //! The bytes of a site's files: from memory for small files in use, else from the disk in chunks.
 
 use super::Site;
+use super::download::{BUFFERS, charged};
 use super::index::Entry;
 use crate::disk::on_disk_for;
 use bytes::Bytes;
-use euston_network::{Body, BoxError, full};
-use euston_shares::{Permit, Pool};
+use euston_network::{Body, full};
+use euston_shares::Pool;
 use http::HeaderMap;
-use http_body_util::{BodyExt, StreamBody};
-use hyper::body::Frame;
 use parking_lot::RwLock;
 use std::fs::File;
 use std::io;
@@ -24,8 +23,6 @@ const CACHED_FILE_BYTES_MAX: u64 = 2 << 20;
 const OVERHEAD_BYTES: usize = 2 << 10;
 /// After this time a file is read again, so that idle sites hold no memory.
 const CACHE_TIME: Duration = Duration::from_secs(30);
-/// A slow client holds one chunk beside its connection's buffer, and no open file.
-const CHUNK_BYTES: u64 = 128 << 10;
 
 static MEMORY: LazyLock<Pool> = LazyLock::new(|| Pool::new(CACHE_BYTES_MAX));
 
@@ -37,18 +34,6 @@ struct Cached {
     content: Bytes,
     /// Of an unconditional response.
     headers: Option<HeaderMap>,
-}
-
-/// Content that stays charged for as long as a response holds it.
-struct Charged {
-    content: Vec<u8>,
-    _permit: Permit,
-}
-
-impl AsRef<[u8]> for Charged {
-    fn as_ref(&self) -> &[u8] {
-        &self.content
-    }
 }
 
 impl Cache {
@@ -71,26 +56,25 @@ impl Cache {
     }
 }
 
-/// `range` must be within the file.
-pub(super) async fn body(site: &Site, file: Arc<Entry>, range: Range<u64>) -> io::Result<Body> {
+/// `range` must be within the file. `None` if the site's namespace has too many downloads.
+pub(super) async fn body(
+    site: &Site,
+    file: Arc<Entry>,
+    range: Range<u64>,
+) -> io::Result<Option<Body>> {
     if range.is_empty() {
-        return Ok(euston_network::empty());
+        return Ok(Some(euston_network::empty()));
     }
     if let Some(content) = cached(site, &file).await? {
-        return Ok(full(
+        return Ok(Some(full(
             content.slice(range.start as usize..range.end as usize),
-        ));
+        )));
     }
-    let state = (site.clone(), file, range);
-    let chunks = futures::stream::try_unfold(state, |(site, file, range)| async move {
-        if range.is_empty() {
-            return Ok::<_, BoxError>(None);
-        }
-        let end = range.end.min(range.start + CHUNK_BYTES);
-        let chunk = Bytes::from(read(&site, &file, range.start..end).await?);
-        Ok(Some((Frame::data(chunk), (site, file, end..range.end))))
-    });
-    Ok(StreamBody::new(chunks).boxed_unsync())
+    let site = Arc::new(site.clone());
+    Ok(BUFFERS.stream(site.tenant.clone(), range, move |range| {
+        let (site, file) = (site.clone(), file.clone());
+        async move { read(&site, &file, range).await }
+    }))
 }
 
 /// The whole file, unless there is no room for it.
@@ -102,10 +86,7 @@ async fn cached(site: &Site, file: &Arc<Entry>) -> io::Result<Option<Bytes>> {
     let Some(permit) = units.and_then(|units| MEMORY.try_acquire(&site.tenant, units)) else {
         return Ok(None);
     };
-    let content = Bytes::from_owner(Charged {
-        content: read(site, file, 0..file.len).await?,
-        _permit: permit,
-    });
+    let content = charged(read(site, file, 0..file.len).await?, permit);
     let mut slot = file.cache.0.write();
     if slot.is_none() {
         let (content, file) = (content.clone(), file.clone());
@@ -122,7 +103,7 @@ async fn cached(site: &Site, file: &Arc<Entry>) -> io::Result<Option<Bytes>> {
 }
 
 async fn read(site: &Site, file: &Entry, range: Range<u64>) -> io::Result<Vec<u8>> {
-    let path = site.index.dir.join(&*file.name);
+    let path = file.dir.join(&*file.name);
     let read = move || {
         let mut content = vec![0; (range.end - range.start) as usize];
         File::open(path)?.read_exact_at(&mut content, range.start)?;

@@ -1,10 +1,13 @@
 //! A static site that the node serves from an image, alone or before the image's handler.
 //!
-//! `index` finds a request's file, `head` decides on the response, and `content` supplies its bytes.
+//! `index` finds a request's file, `rules` may choose another, `head` decides on the response, and `content` supplies its bytes,
+//! from memory or as a `download`.
 
 mod content;
+mod download;
 mod head;
 mod index;
+mod rules;
 #[cfg(test)]
 mod tests;
 
@@ -12,6 +15,8 @@ pub use index::SiteIndex;
 
 use euston_network::{Body, empty, full, plain};
 use euston_shares::Tenant;
+use euston_site::{Action, names};
+use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use index::{Entry, Target};
 use std::any::Any;
@@ -22,7 +27,7 @@ use std::sync::Arc;
 pub struct Site {
     index: Arc<SiteIndex>,
     tenant: Tenant,
-    has_handler: bool,
+    pub(crate) has_handler: bool,
     _lease: Arc<dyn Any + Send + Sync>,
 }
 
@@ -33,8 +38,8 @@ pub(crate) enum Served {
     Passed(Option<PageRequest>),
 }
 
-/// What the fallback needs to know of a request.
-pub(crate) struct PageRequest(Box<(Method, HeaderMap)>);
+/// A request, and the rewrite that takes the place of the fallback for it.
+pub(crate) struct PageRequest(Box<(Parts, Option<Action>)>);
 
 impl Site {
     /// Reading files counts against `tenant`. `lease` protects them from garbage collection.
@@ -52,48 +57,113 @@ impl Site {
         }
     }
 
-    pub(crate) async fn serve(&self, request: &http::request::Parts) -> Served {
+    pub(crate) async fn serve(&self, request: &Parts) -> Served {
         let (method, headers, path) = (&request.method, &request.headers, request.uri.path());
-        if !matches!(*method, Method::GET | Method::HEAD) {
-            return match self.has_handler {
-                true => Served::Passed(None),
-                false => Served::Response(not_allowed()),
-            };
+        let rules = &self.index.rules;
+        if rules.refuse(request) {
+            return Served::Response(plain(StatusCode::URI_TOO_LONG, "the path is too long"));
         }
-        let fallback = self.index.fallback.as_ref();
-        Served::Response(match self.index.resolve(path) {
-            Some(Target::File(file)) => self.respond(file, method, headers).await,
-            Some(Target::Directory) => redirect(&request.uri),
-            // A script that calls the API must get its 404.
-            None if self.has_handler => {
-                let is_page = fallback.is_some() && accepts_html(headers);
-                let page = is_page.then(|| Box::new((method.clone(), headers.clone())));
-                return Served::Passed(page.map(PageRequest));
+        let is_read = matches!(*method, Method::GET | Method::HEAD);
+        let target = is_read.then(|| self.index.resolve(path)).flatten();
+        let action = match rules.action(request, target.map(|target| &*target.file().name)) {
+            // After any other redirect, the client would drop its method and body.
+            Ok(action) => {
+                action.filter(|action| is_read || matches!(action.status.as_u16(), 307 | 308))
             }
+            Err(error) => {
+                return Served::Response(plain(StatusCode::URI_TOO_LONG, &error.to_string()));
+            }
+        };
+        let fallback = self.index.fallback.as_ref();
+        let response = match (action, target) {
+            (Some(action), _) if action.status.is_redirection() => {
+                return Served::Response(redirect(action.status, action.to));
+            }
+            (Some(action), _) if action.is_forced || !self.has_handler => {
+                Box::pin(self.rewrite(request, &action)).await
+            }
+            (_, Some(Target::File(file))) => self.respond(file, method, headers).await,
+            (_, Some(Target::Directory(_))) => return Served::Response(add_slash(&request.uri)),
+            (action, None) if self.has_handler => {
+                return Served::Passed(is_read.then(|| self.page(request, action)).flatten());
+            }
+            _ if !is_read => not_allowed(),
             // A missing script or image must not become a page.
-            None => match fallback.filter(|_| accepts_html(headers) || !has_extension(path)) {
+            _ => match fallback.filter(|_| accepts_html(headers) || !has_extension(path)) {
                 Some(file) => self.respond(file, method, headers).await,
-                None => self.not_found(method).await,
+                None => self.error_page(StatusCode::NOT_FOUND, None, method).await,
             },
-        })
+        };
+        Served::Response(rules.with_headers(request, response))
+    }
+
+    /// What would replace the handler's 404. A script that calls the API must get that 404 and no page.
+    fn page(&self, request: &Parts, action: Option<Action>) -> Option<PageRequest> {
+        let is_page = match &action {
+            Some(action) => self
+                .index
+                .resolve(&action.to)
+                .is_none_or(|target| target.file().name.ends_with(".html")),
+            None if self.index.fallback.is_some() => true,
+            None => return None,
+        };
+        (!is_page || accepts_html(&request.headers))
+            .then(|| PageRequest(Box::new((request.clone(), action))))
     }
 
     /// The response to a request for a page that neither the site nor the handler has.
     pub(crate) async fn fallback(&self, request: PageRequest) -> Option<Response<Body>> {
-        let (file, (method, headers)) = (self.index.fallback.as_ref()?, &*request.0);
-        let mut response = self.respond(file, method, headers).await;
+        let (request, action) = &*request.0;
+        let response = match action {
+            Some(action) => self.rewrite(request, action).await,
+            None => {
+                self.respond(
+                    self.index.fallback.as_ref()?,
+                    &request.method,
+                    &request.headers,
+                )
+                .await
+            }
+        };
+        let mut response = self.index.rules.with_headers(request, response);
         let accept = HeaderValue::from_static("accept");
         response.headers_mut().append(header::VARY, accept);
         Some(response)
     }
 
-    async fn not_found(&self, method: &Method) -> Response<Body> {
-        let Some(page) = self.index.not_found_page() else {
-            return plain(StatusCode::NOT_FOUND, "the site has no such file");
+    /// Never calls the handler, which would act before the gateway could check the new path.
+    async fn rewrite(&self, request: &Parts, action: &Action) -> Response<Body> {
+        let (file, method) = (
+            self.index.resolve(&action.to).map(Target::file),
+            &request.method,
+        );
+        let path = file.map(|file| format!("/{}", names::encode(&file.name)));
+        let path = path.as_ref().unwrap_or(&action.to);
+        let response = match (action.status, file) {
+            (StatusCode::OK, Some(file)) => {
+                match self.index.rules.denial(request, path, &file.name) {
+                    Some(status) => self.error_page(status, None, method).await,
+                    None => self.respond(file, method, &request.headers).await,
+                }
+            }
+            (StatusCode::OK, None) => self.error_page(StatusCode::NOT_FOUND, None, method).await,
+            (status, page) => self.error_page(status, page, method).await,
+        };
+        rules::mark_rewritten(request, path, response)
+    }
+
+    async fn error_page(
+        &self,
+        status: StatusCode,
+        page: Option<&Arc<Entry>>,
+        method: &Method,
+    ) -> Response<Body> {
+        let Some(page) = page.or_else(|| self.index.not_found_page()) else {
+            return plain(status, "the site has no such file");
         };
         let mut response = self.respond(page, method, &HeaderMap::new()).await;
         if response.status().is_success() {
-            *response.status_mut() = StatusCode::NOT_FOUND;
+            *response.status_mut() = status;
             response.headers_mut().remove(header::ETAG);
         }
         response
@@ -116,7 +186,10 @@ impl Site {
             let head = head::of(&self.index, file, request).await?;
             let body = match head.body.filter(|_| method == Method::GET) {
                 Some((variant, range)) => content::body(self, variant, range).await?,
-                None => empty(),
+                None => Some(empty()),
+            };
+            let Some(body) = body else {
+                return Ok(too_many_downloads());
             };
             if is_unconditional {
                 file.cache.keep_headers(&head.parts.headers);
@@ -148,13 +221,24 @@ fn not_allowed() -> Response<Body> {
     response
 }
 
+fn too_many_downloads() -> Response<Body> {
+    let why = "the namespace has too many downloads on this node";
+    let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, why);
+    response.headers_mut().insert(header::RETRY_AFTER, 1.into());
+    response
+}
+
 /// The location is relative, so that it stays on the host and below a prefix that a gateway removes.
-fn redirect(uri: &http::Uri) -> Response<Body> {
+fn add_slash(uri: &http::Uri) -> Response<Body> {
     let last = uri.path().rsplit('/').next().unwrap_or_default();
     let query = uri.query().map(|query| format!("?{query}"));
     let location = format!("./{last}/{}", query.unwrap_or_default());
+    redirect(StatusCode::TEMPORARY_REDIRECT, location)
+}
+
+fn redirect(status: StatusCode, location: String) -> Response<Body> {
     let mut response = Response::new(empty());
-    *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
+    *response.status_mut() = status;
     if let Ok(location) = location.try_into() {
         response.headers_mut().insert(header::LOCATION, location);
     }

@@ -221,3 +221,90 @@ async fn one_site_cannot_fill_the_cache_and_an_idle_one_leaves_it() {
         .check(&[("GET /about", "500 cannot read the file")])
         .await;
 }
+
+const RULES: [(&str, &str); 3] = [
+    (
+        "../rules/_redirects",
+        "/old /new\n/form /new 308\n/empty /about 403!\n/v1/* /:splat 200\n/* /index.html 200",
+    ),
+    (
+        "../rules/_headers",
+        "/*\n X-Frame-Options: DENY\n/v1/*\n Cache-Control: max-age=60",
+    ),
+    ("_headers", "secret"),
+];
+
+#[tokio::test]
+async fn rules_redirect_rewrite_and_add_headers() {
+    let site = Fixture::new(&RULES, None, false);
+    site.check(&[
+        ("GET /old", "301"),
+        ("POST /old", "405 the site has only files"),
+        ("POST /form", "308"),
+        ("GET /about", "200 about"),
+        ("GET /%65mpty range:bytes=0-1", "403 about"),
+        ("GET /orders/7", "200 home"),
+        ("GET /_headers", "200 home"),
+        ("GET /v1/empty", "403 the site has no such file"),
+        ("GET /v1/docs", "200 docs"),
+        ("GET /v1/app.js range:bytes=1-2", "206 12"),
+        ("GET /v1/../rules/_headers", "404 the site has no such file"),
+        (
+            &format!("GET {}", "/a".repeat(5000)),
+            "414 the path is too long",
+        ),
+    ])
+    .await;
+    for (request, name, expected) in [
+        ("GET /old?a", "location", "/new?a"),
+        ("GET /orders/7", "x-frame-options", "DENY"),
+        ("GET /v1/about", "euston-rewritten", "/v1/about /about.html"),
+        ("GET /v1/about", "cache-control", "max-age=60"),
+        ("GET /about", "cache-control", "no-cache"),
+        ("GET /v1/none", "cache-control", "no-store"),
+    ] {
+        assert_eq!(site.header(request, name).await, expected, "{request}");
+    }
+    fs::write(
+        site.dir.path().join("rules/_headers"),
+        "/*\n Basic-Auth: a:b",
+    )
+    .unwrap();
+    assert!(SiteIndex::read(site.dir.path().join("site"), None).is_err());
+}
+
+#[tokio::test]
+async fn a_rewrite_for_all_paths_leaves_the_api_to_the_handler() {
+    let site = Fixture::new(&RULES, None, true);
+    site.check(&[
+        ("GET /old", "301"),
+        ("POST /old", "404 handler"),
+        ("GET /api/orders/7", "404 handler"),
+        ("GET /orders/7 accept:text/html", "200 home"),
+        ("GET /v1/app.js", "200 0123456789"),
+    ])
+    .await;
+    assert_eq!(
+        site.header("GET /a accept:text/html", "x-frame-options")
+            .await,
+        "DENY"
+    );
+}
+
+#[tokio::test]
+async fn assets_of_earlier_releases_are_served_until_they_expire() {
+    let files = [
+        ("../previous/99999999999/a.js", "kept"),
+        ("../previous/99999999999/a.js.gz", "gzip"),
+        ("../previous/99999999999/app.js", "replaced"),
+        ("../previous/1/b.js", "expired"),
+    ];
+    Fixture::new(&files, None, false)
+        .check(&[
+            ("GET /a.js", "200 kept"),
+            ("GET /a.js accept-encoding:gzip", "200 gzip"),
+            ("GET /app.js", "200 0123456789"),
+            ("GET /b.js", "404 the site has no such file"),
+        ])
+        .await;
+}

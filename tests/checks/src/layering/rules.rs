@@ -84,6 +84,11 @@ pub const ALLOWED: &[Rule] = &[
         "Spin's formats are shared by nodes, controllers and the CLI",
     ),
     (
+        "euston-site",
+        &["fuzz-support"],
+        "nodes and the CLI read a site's rules in the same way",
+    ),
+    (
         "euston-sql",
         &[],
         "nodes and the CLI split SQL in the same way",
@@ -339,6 +344,7 @@ pub const ALLOWED: &[Rule] = &[
         "euston-network",
         &[
             "euston-gateway",
+            "euston-site",
             "euston-link",
             "euston-trust",
             "euston-api",
@@ -367,6 +373,7 @@ pub const ALLOWED: &[Rule] = &[
             "euston-interfaces",
             "euston-network",
             "euston-sandbox",
+            "euston-site",
             "euston-spin",
             "euston-telemetry",
         ],

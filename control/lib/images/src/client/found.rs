@@ -14,7 +14,7 @@ use crate::files::Files;
 use crate::layout::{CREATED, Descriptor, ImageConfig, Layout, LayoutError, Manifest, Parts};
 use crate::rootfs::archive::LAYER_BYTES_MAX;
 use crate::rootfs::{self, Builder, UnpackError};
-use crate::{Digest, Version, spin};
+use crate::{Digest, Package, Version, spin};
 
 /// Manifests that are fetched while searching nested indexes.
 const MANIFESTS_MAX: usize = 16;
@@ -154,7 +154,29 @@ impl Found {
 
     /// When it was pushed, RFC 3339, if the manifest says so.
     pub fn created(&self) -> Option<&str> {
-        self.manifest.annotations.get(CREATED).map(String::as_str)
+        self.annotation(CREATED)
+    }
+
+    /// An annotation of its manifest.
+    #[doc(hidden)]
+    pub fn annotation(&self, key: &str) -> Option<&str> {
+        self.manifest.annotations.get(key).map(String::as_str)
+    }
+
+    /// The layers of its file system that `other` does not have.
+    #[doc(hidden)]
+    pub fn files_not_in(&self, other: &Package) -> FoundFiles {
+        let (mut layers, known) = (self.parts.files.clone(), other.blobs());
+        layers.retain(|layer| {
+            known
+                .iter()
+                .all(|blob| blob.descriptor.digest != layer.digest)
+        });
+        FoundFiles {
+            reader: self.reader.clone(),
+            digest: self.digest,
+            layers,
+        }
     }
 
     /// Whether [`Found::fetch`] returns the whole image: one binary, without files or parameters.
