@@ -6,11 +6,12 @@ use bytes::Bytes;
 use euston_tests::wait::until;
 use http::{Request, Response};
 use http_body_util::BodyExt;
+use serde_json::{Value, json};
 use test_support::loopback::free_node_port;
 
 use crate::deploy::{euston, stdout};
 use crate::harness::cluster::{Cluster, guest};
-use crate::harness::events::until_object;
+use crate::harness::events::{apply, until_object};
 use crate::harness::site::assert_fails;
 use crate::harness::web::{self, get_once};
 
@@ -159,4 +160,191 @@ async fn a_project_has_files_and_a_site_beside_its_handler() {
     check().await;
     until_zero(&cluster, "shop").await;
     check().await;
+}
+
+/// Creates the Secret `staff`, and an Ingress that sends a path of `shop.localhost` to `shop` with that password.
+async fn protect(client: &kube::Client, path: &str) {
+    let metadata = json!({"namespace": "default", "name": "staff"});
+    let user = json!({"username": "a", "password": "b"});
+    apply(
+        client,
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": user}),
+    )
+    .await;
+    let backend = json!({"service": {"name": "shop", "port": {"number": 80}}});
+    let paths = json!([{"path": path, "pathType": "Prefix", "backend": backend}]);
+    let mut ingress = json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata,
+        "spec": {"rules": [{"host": "shop.localhost", "http": {"paths": paths}}]},
+    });
+    ingress["metadata"]["annotations"] = json!({"euston.dev/basic-auth-secret": "staff"});
+    apply(client, ingress).await;
+}
+
+/// Waits until a path of `shop.localhost` has this status at a gateway.
+async fn until_status(
+    client: &kube::Client,
+    path: &str,
+    has_password: bool,
+    status: u16,
+) -> Response<()> {
+    let nodes = crate::harness::events::get(client, "/api/v1/nodes").await;
+    let (gateway, _) = web::gateway(
+        client,
+        nodes["items"][0]["metadata"]["name"].as_str().unwrap(),
+    )
+    .await;
+    until(&format!("{path} gets {status}"), || async {
+        let mut request =
+            Request::get(format!("http://{gateway}{path}")).header("host", "shop.localhost");
+        if has_password {
+            request = request.header("authorization", "Basic YTpi");
+        }
+        let response = web::client().request(request.body(Default::default()).unwrap());
+        let response = response.await.unwrap().map(drop);
+        let found = response.status();
+        (found == status)
+            .then_some(response)
+            .ok_or(found.to_string())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn replaced_assets_stay_unless_their_release_was_more_protected() {
+    let cluster = Cluster::start(&["--nodes", "2"]);
+    let client = cluster.client().await;
+    let deploy = |release: u8, settings: &str| {
+        let _ = fs::remove_dir_all(cluster.dir.join("shop"));
+        let settings =
+            format!("domains = ['shop.localhost']\nstatic.directory = 'dist'\n{settings}");
+        write(
+            &cluster,
+            &[
+                ("shop/euston.toml", &settings),
+                ("shop/dist/index.html", "home"),
+                (&format!("shop/dist/{release}.html"), "page"),
+                (
+                    &format!("shop/dist/assets/Cart-B7xq2Lk{release}.js"),
+                    "cart",
+                ),
+            ],
+        );
+        let result: Value =
+            serde_json::from_str(&stdout(&cluster, "deploy shop --replicas 2 -o json")).unwrap();
+        result["image"].as_str().unwrap().to_owned()
+    };
+    let asset = async |release: u8, status| {
+        until_status(
+            &client,
+            &format!("/assets/Cart-B7xq2Lk{release}.js"),
+            true,
+            status,
+        )
+        .await
+    };
+    let private = "gateway.password-secret = 'staff'";
+    deploy(1, "");
+    let second = deploy(2, "");
+    assert_eq!(deploy(2, ""), second);
+    until_status(&client, "/1.html", false, 404).await;
+    asset(1, 200).await;
+
+    protect(&client, "/assets").await;
+    assert_eq!(deploy(2, ""), second);
+    deploy(3, "");
+    asset(2, 404).await;
+
+    deploy(4, private);
+    deploy(5, private);
+    until_status(&client, "/4.html", true, 404).await;
+    asset(4, 200).await;
+    deploy(5, "");
+    asset(5, 200).await;
+    asset(4, 404).await;
+}
+
+#[tokio::test]
+async fn a_sites_rules_apply_under_the_protections_of_their_targets() {
+    let cluster = Cluster::start(&[]);
+    let client = cluster.client().await;
+    let settings = format!(
+        "name = 'shop'\nsource = {:?}\ndomains = ['shop.localhost']\nstatic.directory = 'dist'\n\
+         protect-event-paths = true\nevents = {{subscriptions = [{{name = 'orders', path = '/orders'}}]}}",
+        guest("hello.wasm")
+    );
+    write(
+        &cluster,
+        &[
+            ("shop/euston.toml", &settings),
+            ("shop/dist/index.html", "home"),
+            ("shop/dist/orders", "secret"),
+            ("shop/dist/admin/index.html", "secret"),
+            ("shop/dist/_headers", "/*\r\n  X-Frame-Options: DENY\r\n"),
+            (
+                "shop/dist/_redirects",
+                "/old /new\n/api/* https://api.example/:splat 200\n/v1/* /:splat 200!",
+            ),
+        ],
+    );
+    let output = euston(&cluster, "deploy shop");
+    assert!(
+        output.status.success()
+            && String::from_utf8_lossy(&output.stderr)
+                .contains("_redirects, line 2: the proxy rule"),
+        "{output:?}"
+    );
+    protect(&client, "/admin").await;
+    for (path, status, name, value) in [
+        ("/admin/index.html", 401, "location", None),
+        ("/v1/admin/", 307, "location", Some("/admin/index.html")),
+        ("/v1/orders", 403, "etag", None),
+        ("/v1/", 200, "x-frame-options", Some("DENY")),
+        ("/old", 301, "location", Some("/new")),
+        ("/_redirects", 404, "etag", None),
+    ] {
+        let response = until_status(&client, path, false, status).await;
+        assert_eq!(
+            response
+                .headers()
+                .get(name)
+                .map(|value| value.to_str().unwrap()),
+            value,
+            "{path}"
+        );
+    }
+    write(&cluster, &[("shop/dist/_headers", "/*\n  Basic-Auth: a:b")]);
+    assert_fails(
+        &euston(&cluster, "deploy shop"),
+        "Basic-Auth is not supported",
+    );
+}
+
+#[tokio::test]
+async fn one_projects_dist_replaces_anothers_only_by_name() {
+    let cluster = Cluster::start(&[]);
+    write(
+        &cluster,
+        &[
+            ("shop/web/dist/index.html", "shop"),
+            ("clone/shop/web/dist/index.html", "new shop"),
+            ("blog/web/dist/index.html", "blog"),
+        ],
+    );
+    let url = stdout(
+        &cluster,
+        &format!("deploy shop/web/dist --node-port {}", free_node_port()),
+    );
+    assert_fails(
+        &euston(&cluster, "deploy blog/web/dist"),
+        "deployed from \"shop/web/dist\"",
+    );
+    assert_eq!(get_once(&url).await.unwrap(), "shop");
+    for (line, page) in [
+        ("deploy clone/shop/web/dist", "new shop"),
+        ("deploy blog/web/dist --name dist", "blog"),
+    ] {
+        stdout(&cluster, line);
+        assert_eq!(get_once(&url).await.unwrap(), page);
+    }
 }

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::PathBuf;
 
 use anyhow::{Context, anyhow, ensure};
+use euston_builder::project::directory_name;
 use euston_interfaces::Export;
 use euston_machine::text_file;
 use euston_project::values::{DEFAULT_LABEL, Sql};
@@ -75,7 +76,11 @@ impl Artifact {
             scripts,
         };
         let digest = source.package().digest().to_string();
-        let mut plan = match Plan::new(args, (guest, &source.imports()), &digest, read) {
+        let mut named = args.clone();
+        if source.is_only_site && args.project.is_none() && args.name.is_none() {
+            named.name = Some(directory_name(&args.path)?);
+        }
+        let mut plan = match Plan::new(&named, (guest, &source.imports()), &digest, read) {
             Ok(plan) => plan,
             // They may explain a missing variable.
             Err(error) if !unused.is_empty() => {

@@ -32,6 +32,7 @@ mod replace;
 mod reset;
 mod rollout;
 mod settings;
+mod site;
 mod target;
 pub(crate) mod upload;
 pub(crate) mod url;

@@ -13,7 +13,7 @@ use super::json::{number, text};
 use super::plan::{Plan, Workload};
 use super::target::Target;
 use super::wait::Rollout;
-use super::{apply, domains, gateway, progress, removals, url};
+use super::{apply, domains, gateway, progress, removals, site, url};
 use crate::common::output::{self, Format};
 use crate::developer::image::Source;
 
@@ -86,6 +86,16 @@ pub(super) async fn run(
         ProgressBar::new_spinner()
     };
     let mut warnings = Vec::new();
+    let site = Box::pin(site::prepare(
+        target,
+        args,
+        (source, plan),
+        &mut warnings,
+    ))
+    .await?;
+    let (source, plan) = site
+        .as_ref()
+        .map_or((source, plan), |(source, plan)| (source, plan));
     let work = async {
         spinner.set_message(format!("pushing to {}", target.server));
         let plan = apply::with_repository(target, args, plan).await;

@@ -2,6 +2,7 @@
 
 use anyhow::{anyhow, ensure};
 use euston_builder::project::{self, FILE, Project};
+use euston_gateway::annotations::restricts;
 use euston_project::values::Sql;
 
 use super::args::{self, DeployArgs};
@@ -11,12 +12,44 @@ impl DeployArgs {
     pub(super) fn with_project(&self) -> anyhow::Result<Self> {
         match Project::find(&self.path)? {
             Some(project) => self.clone().merge(project),
-            None if self.name.is_none() && project::is_site(&self.path) => Ok(Self {
-                name: Some(project::directory_name(&self.path)?),
-                ..self.clone()
-            }),
+            None if project::is_site(&self.path) => self.check_folder().map(|()| self.clone()),
             None => Ok(self.clone()),
         }
+    }
+
+    /// Refuses the folder of a project's site. A copy without the project's settings needs a name, and no protection to lose.
+    fn check_folder(&self) -> anyhow::Result<()> {
+        let (folder, written) = (self.path.canonicalize()?, std::path::absolute(&self.path)?);
+        // They differ for a link, and for `../dist`.
+        for dir in folder.ancestors().chain(written.ancestors()) {
+            let Some(Project { file, .. }) = Project::find(dir)? else {
+                continue;
+            };
+            let site = file
+                .site
+                .as_ref()
+                .and_then(|site| dir.join(&site.directory).canonicalize().ok());
+            let overlaps =
+                site.is_some_and(|site| folder.starts_with(&site) || site.starts_with(&folder));
+            let is_private = file
+                .gateway
+                .annotations
+                .iter()
+                .any(|(key, value)| restricts(key, value));
+            ensure!(
+                !overlaps || self.name.is_some() && !is_private,
+                "{} has the site of the project {}, and would be deployed without the {} in its {FILE}; run `euston deploy {}`",
+                self.path.display(),
+                file.name.as_deref().unwrap_or("around it"),
+                if is_private {
+                    "authentication"
+                } else {
+                    "settings"
+                },
+                dir.display()
+            );
+        }
+        Ok(())
     }
 
     /// A flag overrides its key, or the entry of the same name. Variables are combined when their files are read.
@@ -88,6 +121,35 @@ mod tests {
         let mut args = DeployArgs::parse_flags(flags.split_whitespace())?;
         args.path = path.to_owned();
         args.with_project()
+    }
+
+    #[test]
+    fn the_folder_of_a_projects_site_is_not_deployed_without_the_project() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path();
+        let private = "gateway.password-secret = 'staff'";
+        for (gateway, folder, flags, is_refused) in [
+            ("", "web/dist", "", true),
+            ("", "web/dist", "--name preview", false),
+            (private, "web/dist", "--name preview", true),
+            (private, "web/dist/admin", "", true),
+            (private, "web", "", true),
+            (private, "manual", "", false),
+        ] {
+            fs::write(
+                dir.join(FILE),
+                format!("name = 'shop'\nstatic.directory = 'web/dist'\n{gateway}"),
+            )
+            .unwrap();
+            fs::create_dir_all(dir.join(folder)).unwrap();
+            fs::write(dir.join(folder).join("index.html"), "").unwrap();
+            let error = settings(&dir.join(folder), flags).err();
+            assert_eq!(
+                error.map(|error| error.to_string().contains("the project shop")),
+                is_refused.then_some(true),
+                "{folder} {flags}"
+            );
+        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The files of a project's image: its adapter's output, `[files]` and `[static]`.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,8 +9,10 @@ use anyhow::{Context, bail, ensure};
 use euston_builder::adapter;
 use euston_builder::project::{FILE, INDEX_PAGE, Project};
 use euston_images::internal::{FileLayer, FileRoles, READ_ONLY_MAX, SITE_DIRECTORY, SiteSettings};
+use euston_site::names::is_rules;
 
-use super::tree::{COMPRESSED, Entry, Lister, is_hidden};
+use super::rules::{RuleKinds, Rules};
+use super::tree::{COMPRESSED, Entry, Lister, file_names, is_hidden};
 
 /// Of files that are rarely meant for the public.
 const PRIVATE_ENDINGS: [&str; 5] = [".key", ".pem", ".db", ".sqlite", ".sqlite3"];
@@ -37,6 +40,8 @@ pub(super) struct Packed {
     pub(super) warnings: Vec<String>,
     /// The user's files and directories that were read.
     pub(super) inputs: Vec<PathBuf>,
+    pub(super) site_files: Option<BTreeSet<String>>,
+    pub(super) site_rules: Option<RuleKinds>,
 }
 
 impl Files {
@@ -134,7 +139,8 @@ impl Packed {
             names.sort();
             for name in names {
                 let entries = lister.list(&built.shared.join(&name), none)?;
-                self.add_layer(Path::new(&name), &entries, true)?;
+                self.layers
+                    .push(layer_of(Path::new(&name), &entries, true)?);
                 self.roles.read_only.push(format!("/{}", name.display()));
             }
         }
@@ -146,7 +152,7 @@ impl Packed {
                 entry.is_dir
                     || !(original.canonicalize()).is_ok_and(|real| lister.private.contains(&real))
             });
-            self.add_layer(Path::new(""), &entries, true)?;
+            self.layers.push(layer_of(Path::new(""), &entries, true)?);
         }
         Ok(())
     }
@@ -158,7 +164,7 @@ impl Packed {
         self.inputs.push(from.to_owned());
         if metadata.is_dir() {
             let entries = lister.list(from, is_hidden)?;
-            self.add_layer(inner, &entries, true)?;
+            self.layers.push(layer_of(inner, &entries, true)?);
             self.inputs.extend(entries.into_iter().map(|one| one.path));
             if path != "/" && !self.roles.read_only.iter().any(|known| known == path) {
                 self.roles.read_only.push(path.to_owned());
@@ -182,14 +188,18 @@ impl Packed {
         has_program: bool,
         lister: &mut Lister,
     ) -> anyhow::Result<()> {
-        let entries = lister.list(dir, is_hidden)?;
-        let files = || entries.iter().filter(|entry| !entry.is_dir);
-        let has = |name: &str| files().any(|entry| entry.name == Path::new(name));
+        let mut entries = lister.list(dir, is_hidden)?;
+        self.inputs.push(dir.to_owned());
+        self.inputs
+            .extend(entries.iter().map(|one| one.path.clone()));
+        entries.retain(|entry| !is_rules(&entry.name.to_string_lossy()));
+        let (names, rules) = (file_names(&entries), Rules::read(dir)?);
+        let has = |name: &str| names.contains(name);
         if let Some(fallback) = fallback.filter(|name| !has(name)) {
             bail!("static.fallback: {} has no {fallback}", dir.display());
         }
         ensure!(
-            has_program || files().next().is_some(),
+            has_program || !names.is_empty(),
             "{} has no file to serve",
             dir.display()
         );
@@ -202,31 +212,33 @@ impl Packed {
             self.warnings.push(warning.to_owned());
         }
         self.warnings.extend(site_warnings(&entries));
-        self.add_layer(Path::new(SITE_DIRECTORY), &entries, false)?;
-        self.inputs.push(dir.to_owned());
-        self.inputs.extend(entries.into_iter().map(|one| one.path));
+        self.warnings.extend(rules.warnings(&names));
+        let mut layer = layer_of(Path::new(SITE_DIRECTORY), &entries, false)?;
+        rules.add_to(&mut layer)?;
+        self.layers.push(layer);
+        self.site_rules = rules.kinds();
+        self.site_files = Some(names);
         self.roles.site = Some(SiteSettings {
             fallback: fallback.map(str::to_owned),
         });
         Ok(())
     }
+}
 
-    /// Guests' own file servers derive entity tags from the times of files.
-    fn add_layer(&mut self, at: &Path, entries: &[Entry], keeps_times: bool) -> anyhow::Result<()> {
-        let mut layer = FileLayer::new(keeps_times);
-        if at != Path::new("") {
-            layer.add_directory(at)?;
-        }
-        for Entry { name, path, is_dir } in entries {
-            let added = match is_dir {
-                true => layer.add_directory(&at.join(name)),
-                false => layer.add_file(&at.join(name), path),
-            };
-            added.with_context(|| format!("cannot read {}", path.display()))?;
-        }
-        self.layers.push(layer);
-        Ok(())
+/// Guests' own file servers derive entity tags from the times of files.
+fn layer_of(at: &Path, entries: &[Entry], keeps_times: bool) -> anyhow::Result<FileLayer> {
+    let mut layer = FileLayer::new(keeps_times);
+    if at != Path::new("") {
+        layer.add_directory(at)?;
     }
+    for Entry { name, path, is_dir } in entries {
+        let added = match is_dir {
+            true => layer.add_directory(&at.join(name)),
+            false => layer.add_file(&at.join(name), path),
+        };
+        added.with_context(|| format!("cannot read {}", path.display()))?;
+    }
+    Ok(layer)
 }
 
 /// One for the first file of each kind that a site probably should not have.

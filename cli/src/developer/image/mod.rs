@@ -5,8 +5,10 @@ mod check;
 mod docker_login;
 mod files;
 mod inspect;
+mod previous;
 mod prune;
 mod report;
+mod rules;
 mod source;
 mod tree;
 
@@ -22,6 +24,8 @@ use crate::common::global::Global;
 use crate::common::output;
 use crate::common::output::Format;
 pub(crate) use args::ImageCommand;
+pub(crate) use previous::Previous;
+pub(crate) use rules::RuleKinds;
 pub(crate) use source::Source;
 
 /// The output of `image push`.

@@ -1,5 +1,6 @@
 //! A Wasm binary, a built project or a static site on this machine, checked and ready to push.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{bail, ensure};
@@ -12,6 +13,7 @@ use euston_spin::{MANIFEST_FILE, Project};
 
 use super::check::{SpinReport, Verdict};
 use super::files::Files;
+use super::rules::RuleKinds;
 use crate::common::output;
 use crate::developer::spin_project;
 
@@ -27,6 +29,9 @@ pub(crate) struct Source {
     pub(crate) is_only_site: bool,
     /// The files and directories of `[files]` and `[static]`.
     pub(crate) inputs: Vec<PathBuf>,
+    /// The names of the files that its site publishes, if it has one.
+    pub(crate) site_files: Option<BTreeSet<String>>,
+    pub(crate) site_rules: Option<RuleKinds>,
     pub(super) package: Package,
     pub(super) spin: Option<SpinReport>,
     pub(super) verdict: Verdict,
@@ -89,6 +94,8 @@ impl Source {
             info,
             is_only_site: program.is_none(),
             inputs: packed.inputs,
+            site_files: packed.site_files,
+            site_rules: packed.site_rules,
             package: Package::with_files(program, packed.layers, &packed.roles)?,
             spin: None,
             verdict,
@@ -117,6 +124,8 @@ impl Source {
             info,
             is_only_site: false,
             inputs: Vec::new(),
+            site_files: None,
+            site_rules: None,
             package,
             spin: None,
             verdict,
@@ -137,6 +146,8 @@ impl Source {
             info: None,
             is_only_site: false,
             inputs: Vec::new(),
+            site_files: None,
+            site_rules: None,
             package,
             spin: Some(spin),
             verdict,
@@ -166,6 +177,21 @@ impl Source {
     pub(crate) fn auto_pruned(mut self) -> Self {
         self.package = self.package.auto_pruned();
         self
+    }
+
+    /// The same site, which is never a Spin project, in another image.
+    pub(crate) fn with_site_package(&self, package: Package) -> Self {
+        Self {
+            project: None,
+            info: self.info.clone(),
+            is_only_site: self.is_only_site,
+            inputs: self.inputs.clone(),
+            site_files: self.site_files.clone(),
+            site_rules: self.site_rules,
+            package,
+            spin: None,
+            verdict: self.verdict.clone(),
+        }
     }
 
     /// The image. Its digest does not depend on the time.

@@ -1,5 +1,6 @@
 //! Lists the files of a project's directory that may go into an image.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -43,6 +44,14 @@ pub(super) fn is_hidden(name: &OsStr) -> bool {
     let mut plain = COMPRESSED.iter().filter_map(|end| name.strip_suffix(end));
     let plain = plain.next().unwrap_or(&name);
     (name.starts_with('.') && name != ".well-known") || plain == FILE || plain.ends_with(".env")
+}
+
+/// The names of the entries that are files.
+pub(super) fn file_names(entries: &[Entry]) -> BTreeSet<String> {
+    let files = entries.iter().filter(|entry| !entry.is_dir);
+    files
+        .map(|entry| entry.name.to_string_lossy().into_owned())
+        .collect()
 }
 
 impl Lister {
