@@ -98,14 +98,18 @@ impl Shop {
         )
     }
 
-    /// Returns stderr.
+    /// Returns its warnings and errors.
     fn roll_back(&self) -> String {
         let mut command = Command::new(binary());
         command
             .args(["app", "rollback", "shop"])
             .env("KUBECONFIG", self.session.cluster.kubeconfig());
         let child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
-        String::from_utf8(finish(child.unwrap(), "the rollback").stderr).unwrap()
+        let errors = String::from_utf8(finish(child.unwrap(), "the rollback").stderr).unwrap();
+        errors
+            .lines()
+            .filter(|line| !line.starts_with("Target: "))
+            .collect()
     }
 
     #[track_caller]

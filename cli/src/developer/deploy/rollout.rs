@@ -86,13 +86,7 @@ pub(super) async fn run(
         ProgressBar::new_spinner()
     };
     let mut warnings = Vec::new();
-    let site = Box::pin(site::prepare(
-        target,
-        args,
-        (source, plan),
-        &mut warnings,
-    ))
-    .await?;
+    let site = Box::pin(site::prepare(target, args, (source, plan), &mut warnings)).await?;
     let (source, plan) = site
         .as_ref()
         .map_or((source, plan), |(source, plan)| (source, plan));

@@ -150,11 +150,12 @@ pub(crate) async fn run(args: EventArgs, global: &Global) -> anyhow::Result<()> 
     let (first_edition, is_destructive) = match args.command {
         EventCommand::Pause(_) | EventCommand::Resume(_) => (FirstEdition::Project, false),
         EventCommand::Purge(_) => (FirstEdition::Project, true),
-        EventCommand::Tail { .. } | EventCommand::DeadLetters(DeadLetterCommand::List { .. }) => {
+        EventCommand::Send(_)
+        | EventCommand::Tail { .. }
+        | EventCommand::DeadLetters(DeadLetterCommand::List { .. }) => {
             (FirstEdition::Kubeconfig, false)
         }
-        // A delivery cannot be undone.
-        EventCommand::Send(_) | EventCommand::DeadLetters(_) => (FirstEdition::Kubeconfig, true),
+        EventCommand::DeadLetters(_) => (FirstEdition::Kubeconfig, true),
     };
     let access = Access::namespaced(args.namespace.as_deref(), first_edition);
     let (client, _) = destination::connect(global, access.destructive(is_destructive)).await?;

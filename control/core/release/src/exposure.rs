@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use euston_api::release::{APPLICATION, RELEASE};
 use euston_api::{names, owners};
 use euston_gateway::annotations::{
-    self, ACCESS_LOG, AUTH_HEADERS, AUTH_URL, BASIC_AUTH_SECRET, CLIENT_RATE_LIMIT, COMPRESSION,
-    FORCE_TLS, REQUEST_SIZE_LIMIT,
+    self, ACCESS_LOG, AUTH_HEADERS, AUTH_SIGNIN, AUTH_URL, BASIC_AUTH_SECRET, CLIENT_RATE_LIMIT,
+    COMPRESSION, FORCE_TLS, HSTS, REQUEST_SIZE_LIMIT,
 };
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -15,18 +15,17 @@ use serde::{Deserialize, Serialize};
 pub(crate) const PREFIX: &str = "euston.dev/";
 
 const AUTHENTICATION: [&str; 2] = [BASIC_AUTH_SECRET, AUTH_URL];
-const AUTH_SIGN_IN: &str = "euston.dev/auth-signin";
 /// A node port would bypass these.
 const PROTECTIONS: [&str; 7] = [
     BASIC_AUTH_SECRET,
     AUTH_URL,
     AUTH_HEADERS,
-    AUTH_SIGN_IN,
+    AUTH_SIGNIN,
     CLIENT_RATE_LIMIT,
     REQUEST_SIZE_LIMIT,
     FORCE_TLS,
 ];
-const OTHER_SETTINGS: [&str; 3] = [ACCESS_LOG, COMPRESSION, "euston.dev/hsts"];
+const OTHER_SETTINGS: [&str; 3] = [ACCESS_LOG, COMPRESSION, HSTS];
 
 /// Where the certificate of the domains comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,7 +164,7 @@ impl Exposure {
     pub fn without_authentication(mut self) -> Self {
         for key in AUTHENTICATION
             .into_iter()
-            .chain([AUTH_HEADERS, AUTH_SIGN_IN])
+            .chain([AUTH_HEADERS, AUTH_SIGNIN])
         {
             self.gateway.remove(key);
         }

@@ -238,7 +238,7 @@ fn a_declaration_that_would_not_protect_is_invalid() {
         ("port", json!(0)),
         ("gatewy", json!({})),
         ("gateway", json!({BASIC_AUTH_SECRET: ""})),
-        ("gateway", json!({"euston.dev/basic-auth-secrett": "login"})),
+        ("gateway", json!({format!("{BASIC_AUTH_SECRET}t"): "login"})),
         ("gateway", json!({"kubernetes.io/ingress.class": "other"})),
     ] {
         let mut declared = json!(private("a"));

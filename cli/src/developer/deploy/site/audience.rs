@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use euston_api::release::RELEASE;
 use euston_client::errors;
 use euston_gateway::annotations::{AUTH_URL, BASIC_AUTH_SECRET, FROM_PROJECT, NGINX, restricts};
 use serde_json::Value;
 
 use crate::developer::deploy::json::{items, number, text};
 use crate::developer::deploy::target::Target;
-
-/// On the pod template. Releases of 0.3.0 lack it.
-const RELEASE: &str = "euston.dev/release";
 
 /// Annotations that refuse clients.
 type Restrictions = BTreeMap<String, String>;
@@ -28,7 +26,7 @@ pub(super) enum Audience {
 }
 
 /// A Deployment, and the objects of its namespace that may publish it.
-pub(super) struct Exposure<'a> {
+pub(super) struct Routing<'a> {
     deployment: &'a Value,
     services: Vec<Value>,
     ingresses: Vec<Value>,
@@ -67,7 +65,7 @@ fn refers_to(spec: &Value, name: &Value) -> bool {
             .any(|inner| refers_to(inner, name))
 }
 
-impl<'a> Exposure<'a> {
+impl<'a> Routing<'a> {
     pub(super) async fn read(target: &Target, deployment: &'a Value) -> anyhow::Result<Self> {
         let path = format!(
             "/apis/gateway.networking.k8s.io/v1/namespaces/{}/httproutes",
@@ -194,7 +192,7 @@ mod tests {
                 "spec": {"template": {"metadata": {"labels": {"app": "shop"}, "annotations": {RELEASE: release}}}},
             });
             let object = |annotations, spec| json!({"metadata": {"name": "shop", "annotations": annotations}, "spec": spec});
-            let exposure = Exposure {
+            let routing = Routing {
                 deployment,
                 services: vec![object(open, json!({"selector": {"app": "shop"}}))],
                 ingresses: vec![object(
@@ -213,7 +211,7 @@ mod tests {
                 ],
             };
             assert_eq!(
-                exposure.audience(next.map(restrictions)),
+                routing.audience(next.map(restrictions)),
                 expected,
                 "case {index}"
             );

@@ -15,7 +15,7 @@ use euston_images::{Found, ImageClient, Package};
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
-use self::audience::{Audience, Exposure};
+use self::audience::{Audience, Routing};
 use super::args::DeployArgs;
 use super::json::{items, text};
 use super::plan::Plan;
@@ -23,14 +23,13 @@ use super::target::Target;
 use crate::common::output;
 use crate::developer::image::{Previous, Source};
 
-/// What to deploy instead of `source` and `plan`, which differs only in the image; `None` without a site. `is_made_public` is
-/// whether a flag removes the present authentication. Writes nothing.
+/// What to deploy instead of `source` and `plan`, which differs only in the image; `None` without a site. Writes nothing.
 ///
 /// # Errors
 /// If the site would replace that of another project, an earlier node would not protect it, or the Deployment cannot be read.
 pub(super) async fn prepare(
     target: &Target,
-    (args, is_made_public): (&DeployArgs, bool),
+    args: &DeployArgs,
     (source, plan): (&Source, &Plan),
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<Option<(Source, Plan)>> {
@@ -62,10 +61,10 @@ pub(super) async fn prepare(
         let read = async {
             (
                 images.find("read", image).await,
-                Exposure::read(target, &deployment).await,
+                Routing::read(target, &deployment).await,
             )
         };
-        let (found, exposure) = timeout_at(deadline, Box::pin(read))
+        let (found, routing) = timeout_at(deadline, Box::pin(read))
             .await
             .map_err(timed_out)?;
         if let Some(origin) = origin.filter(|_| args.name.is_none()) {
@@ -73,13 +72,13 @@ pub(super) async fn prepare(
                 .as_ref()
                 .ok()
                 .and_then(|found| found.annotation(origin::ANNOTATION));
-            let mut domains = exposure.iter().flat_map(Exposure::domains);
+            let mut domains = routing.iter().flat_map(Routing::domains);
             let lost = domains.find(|host| plan.domains.iter().all(|kept| kept != host));
             warnings.extend(origin::check(name, &origin, recorded, lost)?);
         }
         let extend = async {
             let next = match &args.project {
-                _ if is_made_public => Some(Default::default()),
+                _ if args.public => Some(Default::default()),
                 Some(project) => Some(audience::restrictions(&serde_json::json!(
                     project.file.gateway.annotations
                 ))),
@@ -89,7 +88,7 @@ pub(super) async fn prepare(
                 package.clone(),
                 names.clone(),
                 &found?,
-                exposure?.audience(next),
+                routing?.audience(next),
             )
             .await
         };

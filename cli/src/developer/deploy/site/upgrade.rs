@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use serde_json::Value;
 
-use super::audience::{Audience, Exposure};
+use super::audience::{Audience, Routing};
 use crate::developer::deploy::json::text;
 use crate::developer::deploy::target::Target;
 use crate::developer::image::RuleKinds;
@@ -30,7 +30,7 @@ pub(super) async fn check(
     };
     let crosses_routes = rules.rewrites
         && !deployment.is_null()
-        && Exposure::read(target, deployment).await?.audience(None) == Audience::Unknown;
+        && Routing::read(target, deployment).await?.audience(None) == Audience::Unknown;
     ensure!(
         !rules.denies && !crosses_routes,
         "with this _redirects, nodes of Euston {version} could serve protected files; upgrade all nodes first"

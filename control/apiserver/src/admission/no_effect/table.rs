@@ -328,7 +328,7 @@ pub(super) const SECTIONS: &[Section] = &[
         ],
         rows: &[(
             &["metadata.annotations[euston.dev/*]"],
-            "the annotations of an Ingress or a route are force-tls, client-rate-limit, request-size-limit, basic-auth-secret, auth-url, auth-response-headers, compression and access-log",
+            "the annotations of an Ingress or a route are force-tls, client-rate-limit, request-size-limit, basic-auth-secret, auth-url, auth-response-headers, auth-signin, hsts, compression and access-log",
         )],
         ..DEFAULT
     },
@@ -363,6 +363,7 @@ pub(super) const SECTIONS: &[Section] = &[
             &[
                 "metadata.annotations[euston.dev/trusted-proxies]",
                 "metadata.annotations[euston.dev/reserved-hosts]",
+                "metadata.annotations[euston.dev/isolate-teams]",
             ],
             "set it on an IngressClass, where it applies to Gateways too",
         )],
