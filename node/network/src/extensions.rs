@@ -16,6 +16,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ForStandby(pub(crate) SetKey);
 
+/// Marks a request from an Ingress that has its Service's name and refuses no client.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OpenRoute;
+
 /// The request extension that identifies the sender.
 #[derive(Debug, Clone)]
 pub(crate) struct Sender(pub(crate) Peer);

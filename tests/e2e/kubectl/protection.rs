@@ -112,6 +112,24 @@ impl Shop {
             .collect()
     }
 
+    fn status(&self) -> String {
+        let mut command = Command::new(binary());
+        command
+            .args(["status", "-o", "json"])
+            .env("KUBECONFIG", self.session.cluster.kubeconfig());
+        let child = command.stdout(Stdio::piped()).spawn();
+        String::from_utf8(finish(child.unwrap(), "the status").stdout).unwrap()
+    }
+
+    #[track_caller]
+    fn reports(&self, reason: &str) {
+        let is_reported = (0..100).any(|_| {
+            sleep(Duration::from_millis(200));
+            self.status().contains(reason)
+        });
+        assert!(is_reported, "{}", self.status());
+    }
+
     #[track_caller]
     fn responds(&self, host: &str, headers: &str, text: &str) {
         let has_text = (0..600).any(|_| {
@@ -171,6 +189,35 @@ fn only_a_successful_project_or_the_flag_removes_authentication() {
     shop.is_private(A, "public");
     shop.deploy_file("hello.wasm", "").unwrap();
     shop.is_private(A, "world");
+}
+
+#[test]
+fn nodes_refuse_what_bypasses_a_private_release() {
+    let Some(shop) = Shop::start() else { return };
+    let (session, port) = (&shop.session, free_node_port());
+    for (scaling, replicas) in [("", "1/1"), ("scaling.to-zero = '2s'", "0/0")] {
+        shop.deploy(A, &[PRIVATE, scaling]).unwrap();
+        shop.is_private(A, "private");
+        session.prints("get deployment shop", replicas);
+        // As a client of 0.3.0 and `kubectl apply` do before they write the Deployment.
+        let service =
+            json!({"spec": {"type": "NodePort", "ports": [{"port": 80, "nodePort": port}]}});
+        for (kind, patch) in [
+            ("service", service),
+            ("ingress", json!({"metadata": {"annotations": null}})),
+        ] {
+            let line = format!("patch {kind} shop --type merge --patch-file /dev/stdin");
+            session.expect(&line, &patch.to_string(), (true, "patched"));
+        }
+        shop.responds(A, "", " 403 ");
+        shop.reports("AuthenticationRemoved");
+        let node_port = SocketAddr::new(shop.gateway.ip(), port);
+        TcpStream::connect(node_port).unwrap();
+        for headers in ["", "connection: upgrade\r\nupgrade: websocket\r\n"] {
+            assert!(!request(node_port, A, headers).contains("Hello"));
+            assert!(request(shop.gateway, A, headers).contains(" 403 "));
+        }
+    }
 }
 
 #[test]
@@ -252,6 +299,7 @@ spec: {policyName: frozen, validationActions: [Deny]}";
         );
         shop.responds(A, "", "Hello, public!");
         if rolls_back {
+            shop.reports("ReleaseBlocked");
             assert_eq!(shop.roll_back(), "");
             shop.session.prints("get service shop", "NodePort");
         }

@@ -211,6 +211,11 @@ impl Status {
         self.previous.is_none()
     }
 
+    /// Whether nodes refuse the requests that bypass its authentication.
+    pub fn declares_authentication(&self) -> bool {
+        self.declared.as_ref().is_some_and(Exposure::authenticates)
+    }
+
     /// Whether the pods of a template are for authenticated clients only.
     pub fn is_private(&self, template: &PodTemplateSpec) -> bool {
         let own = Exposure::of(template).ok().flatten();

@@ -1,8 +1,10 @@
 //! Workloads, judged by their pods and by their latest requests.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use euston_api::release::DISCONNECTED;
+use euston_gateway::annotations::restricts;
+use euston_release::{STATUS, Status};
 use jiff::Timestamp;
 
 use super::Facts;
@@ -71,8 +73,52 @@ pub(super) fn check(facts: &Facts, pods: &Pods<'_>, usage: &Usage, out: &mut Vec
             ));
         }
     }
+    check_releases(facts, out);
     check_jobs(facts, out);
     check_requests(facts, usage, out);
+}
+
+fn check_releases(facts: &Facts, out: &mut Vec<Problem>) {
+    let ingresses = facts.objects.ingresses.iter().map(|one| &one.metadata);
+    let open: HashSet<_> = ingresses
+        .filter(|meta| {
+            !meta
+                .annotations
+                .iter()
+                .flatten()
+                .any(|(key, value)| restricts(key, value))
+        })
+        .filter_map(|meta| {
+            Some(Subject::new(
+                meta.namespace.as_ref()?,
+                "Deployment",
+                meta.name.as_ref()?,
+            ))
+        })
+        .collect();
+    for deployment in facts.objects.of("Deployment") {
+        let status = deployment.metadata.annotations.get(STATUS);
+        let Some(status) = status.and_then(|text| serde_json::from_str::<Status>(text).ok()) else {
+            continue;
+        };
+        let subject = deployment.subject("Deployment");
+        if let Some(why) = &status.problem {
+            let remedy = format!(
+                "remove the cause, or run `euston app rollback {}`",
+                subject.arguments()
+            );
+            out.push(subject.problem(Failure, "ReleaseBlocked", why, &remedy));
+        } else if status.is_settled() && status.declares_authentication() && open.contains(&subject)
+        {
+            let why = "its domains refuse every request, because its Ingress has lost the authentication of its release";
+            out.push(subject.problem(
+                Failure,
+                "AuthenticationRemoved",
+                why,
+                "run `euston deploy` again",
+            ));
+        }
+    }
 }
 
 fn inspect(subject: &Subject) -> String {

@@ -9,6 +9,7 @@ use super::rewritten::Routed;
 use super::routes::{Found, Routes};
 use crate::body::{Body, empty, full, plain, shed};
 use crate::extensions::Admitted;
+use crate::extensions::OpenRoute;
 use crate::identify;
 use crate::message::{self, ClientTls};
 use crate::podnet::PodNet;
@@ -184,7 +185,7 @@ impl Connection {
         client: &Client,
         entry: &Entry,
         target: &Target,
-        request: Request<Body>,
+        mut request: Request<Body>,
     ) -> Response<Body> {
         let invalid = |why: &str| match entry.is_ingress() {
             true => plain(StatusCode::SERVICE_UNAVAILABLE, why),
@@ -202,6 +203,10 @@ impl Connection {
             client,
         ) {
             return response;
+        }
+        let origin = &entry.rule.origin;
+        if entry.is_ingress() && origin.precedence.name == to.name && !origin.policy.restricts() {
+            request.extensions_mut().insert(OpenRoute);
         }
         let port = port_ref(&to.port);
         match self

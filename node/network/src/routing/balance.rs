@@ -39,6 +39,8 @@ pub(super) struct Entry {
     pub(super) scope: Scope,
     /// For session affinity.
     pub(super) client: IpAddr,
+    /// See [`Service::check_private`].
+    pub(super) is_open_route: bool,
 }
 
 /// Picks endpoints, and retries requests that they refuse.
@@ -76,14 +78,8 @@ impl Balancer {
         if override_port.is_none()
             && let Some(scaled) = ScaledRequest::begin(service, &self.table)
         {
-            return Box::pin(self.to_scaled(
-                service,
-                (port, scope, client),
-                scaled,
-                request,
-                options,
-            ))
-            .await;
+            return Box::pin(self.to_scaled(service, (port, entry), scaled, request, options))
+                .await;
         }
         let mut tried = Tried::default();
         let mut deadline: Option<Instant> = None;
@@ -113,6 +109,7 @@ impl Balancer {
                 tried.clear();
                 continue;
             };
+            service.check_private(scope, entry.is_open_route)?;
             let mut to = endpoint.addr;
             if let Some(port) = override_port {
                 to.set_port(port);
@@ -148,15 +145,16 @@ impl Balancer {
     }
 
     /// Tries one endpoint after another until one accepts the request, and holds it while there is
-    /// none. `port` is an index into the Service's ports; `client` is for session affinity.
+    /// none. `port` is an index into the Service's ports.
     async fn to_scaled(
         &self,
         service: &Service,
-        (port, scope, client): (Option<usize>, Scope, Option<IpAddr>),
+        (port, entry): (Option<usize>, Entry),
         mut scaled: ScaledRequest,
         mut request: Request<Body>,
         options: SendOptions,
     ) -> Result<Response<Body>, SendError> {
+        let (scope, client) = (entry.scope, Some(entry.client));
         let held = request.extensions().get::<Held>().cloned();
         let set_held = |is_held| held.iter().for_each(|held| held.set(is_held));
         set_held(true);
@@ -177,6 +175,7 @@ impl Balancer {
             let Some((endpoint, trial)) =
                 service.route(port, scope, client, &tried, request.extensions())
             else {
+                service.check_private(scope, entry.is_open_route)?;
                 let refused = !tried.is_empty();
                 tried.clear();
                 if cold_start.is_none() && service.endpoints().is_empty() {
@@ -215,6 +214,7 @@ impl Balancer {
                 })?);
                 continue;
             };
+            service.check_private(scope, entry.is_open_route)?;
             if let Some(mut span) = cold_start.take() {
                 span.set("euston.served_by", "pod");
             }

@@ -19,7 +19,7 @@ use crate::caller::{Caller, SendOptions};
 use crate::delivery::Delivery;
 use crate::egress::Egress;
 use crate::error::{SendError, failure_status};
-use crate::extensions::{Destination, sender, sent_by};
+use crate::extensions::{Destination, OpenRoute, sender, sent_by};
 use crate::handler::Undelivered;
 use crate::message::add_forwarded;
 use crate::netpolicy::Peer;
@@ -192,6 +192,7 @@ impl Router {
                         port: TargetPort::Index(index),
                         scope: Scope::External,
                         client: caller.ip,
+                        is_open_route: false,
                     };
                     Box::pin(self.balancer.send(&service, entry, request, options)).await
                 }
@@ -343,6 +344,7 @@ impl Router {
                 port: TargetPort::Index(port),
                 scope,
                 client,
+                is_open_route: is_open_route(&request),
             };
             self.balancer
                 .send(&service, entry, request, SendOptions::default())
@@ -378,11 +380,21 @@ impl Router {
             .to_service(&service, port, scope, &client, false)
             .await;
         let (stream, load) = connected.map_err(|error| unconnected(&service, &error))?;
+        let now = self
+            .table
+            .by_name(&service.def.namespace, &service.def.name);
+        now.as_ref()
+            .unwrap_or(&service)
+            .check_private(scope, is_open_route(&request))?;
         // The load is counted while the connection is open, including after the upgrade.
         let stream = stream.holding(load);
         let after = SendOptions::default().first_byte_timeout;
         stream_client::upgrade(&self.delivery.relay, stream, &service.id(), request, after).await
     }
+}
+
+fn is_open_route(request: &Request<Body>) -> bool {
+    request.extensions().get::<OpenRoute>().is_some()
 }
 
 /// Prepares a pod's request to a port of a Service.
@@ -411,6 +423,7 @@ fn internal_entry(
     Ok(Entry {
         port: target,
         scope: Scope::Internal,
+        is_open_route: false,
         client,
     })
 }

@@ -193,7 +193,11 @@ impl SocketRouter {
         let mut deadline: Option<Instant> = None;
         loop {
             let service = current.as_deref().unwrap_or(service);
-            let Some(endpoint) = service.pick(Some(port), scope, client_ip, &tried) else {
+            let picked = service.pick(Some(port), scope, client_ip, &tried);
+            service
+                .check_private(scope, false)
+                .map_err(|error| io::Error::new(ErrorKind::PermissionDenied, error))?;
+            let Some(endpoint) = picked else {
                 if let Some(scaled) = &mut scaled {
                     let refused = !tried.is_empty();
                     // Warm standbys accept only requests, not connections.

@@ -134,6 +134,8 @@ pub struct EndpointSet {
     headless: bool,
     /// Whether an endpoint is ready, and not merely serving while it terminates.
     any_ready: bool,
+    /// Whether they are for authenticated clients only.
+    pub(super) is_private: bool,
     check: Option<Arc<Check>>,
     /// The requests of the sets that this one has replaced.
     requests_before: u64,
@@ -279,6 +281,7 @@ impl EndpointSet {
         let addresses = hosts.all.iter().map(|e| e.addr.ip()).collect();
         Self {
             any_ready,
+            is_private: false,
             ports,
             hosts,
             addresses,

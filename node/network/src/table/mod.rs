@@ -35,12 +35,14 @@ pub use ports::HostPort;
 pub(crate) use ports::{NodePort, Use};
 pub(crate) use window::{ConcurrencyPermit, Window};
 
+use crate::error::SendError;
 use crate::standby::WarmStandbys;
 use crate::workload::Workload;
 use affinity::Sessions;
 use ahash::{AHashMap, AHashSet, RandomState};
 use arc_swap::ArcSwap;
 use endpoints::LocalTopology;
+use euston_api::release::PRIVATE;
 use euston_api::scaling::SCALED_BY;
 use euston_shares::{Pool, Tenant};
 use k8s_openapi::api::core::v1::Service as ApiService;
@@ -141,6 +143,20 @@ impl Service {
         Some((self.pick_in(&set, port, scope, client, tried, true)?, trial))
     }
 
+    /// Refuses a client that bypasses the authentication of a private release; see [`PRIVATE`]. Call it after picking an endpoint,
+    /// because the pod may be newer than the request.
+    pub(crate) fn check_private(&self, scope: Scope, is_open_route: bool) -> Result<(), SendError> {
+        if (is_open_route || scope == Scope::External) && self.set.load().is_private {
+            return Err(SendError::Denied {
+                to: format!("Service {}", self.id()),
+                why:
+                    "its release requires authentication, which this address lacks; deploy it again"
+                        .into(),
+            });
+        }
+        Ok(())
+    }
+
     /// Whether the traffic policy keeps a request on this node.
     fn is_local(&self, scope: Scope) -> bool {
         match scope {
@@ -215,6 +231,21 @@ struct Index {
 struct Slot {
     service: Option<Arc<Service>>,
     slices: Vec<SliceDef>,
+    /// The names of those with the annotation [`PRIVATE`].
+    private: Vec<Arc<str>>,
+}
+
+impl Slot {
+    fn endpoints(
+        &self,
+        here: &LocalTopology,
+        def: &ServiceDef,
+        before: &EndpointSet,
+    ) -> EndpointSet {
+        let mut set = EndpointSet::compute(here, def, self.slices.iter(), before);
+        set.is_private = !self.private.is_empty();
+        set
+    }
 }
 
 /// Namespace and name.
@@ -370,7 +401,7 @@ impl ServiceTable {
         let nothing = EndpointSet::default();
         let before = slot.service.as_ref().map(|old| old.set.load_full());
         let before = before.as_deref().unwrap_or(&nothing);
-        let set = EndpointSet::compute(&self.here.load(), &def, slot.slices.iter(), before);
+        let set = slot.endpoints(&self.here.load(), &def, before);
         let counted = slot.service.as_ref().and_then(|old| old.demand.clone());
         let sessions = slot.service.as_ref().map(|old| old.sessions.clone());
         let service = Arc::new(Service {
@@ -401,7 +432,13 @@ impl ServiceTable {
     /// Adds or updates an EndpointSlice.
     pub fn apply_slice(&self, slice: &ApiSlice) {
         match SliceDef::from_api(slice) {
-            Some(def) => self.put_slice(def),
+            Some(def) => {
+                let annotations = slice.metadata.annotations.as_ref();
+                self.put_slice(
+                    def,
+                    annotations.is_some_and(|all| all.contains_key(PRIVATE)),
+                );
+            }
             // It may have lost its Service label.
             None => {
                 if let (Some(namespace), Some(name)) =
@@ -413,7 +450,7 @@ impl ServiceTable {
         }
     }
 
-    fn put_slice(&self, def: SliceDef) {
+    fn put_slice(&self, def: SliceDef, is_private: bool) {
         let mut writer = self.writer.lock();
         let id: Key = (def.namespace.clone(), def.name.clone());
         let key: Key = (def.namespace.clone(), def.service.clone());
@@ -425,6 +462,9 @@ impl ServiceTable {
                 slices.retain(|slice| slice.name != def.name);
             });
         }
+        let private = &mut writer.slots.entry(key.clone()).or_default().private;
+        private.retain(|name| *name != def.name);
+        private.extend(is_private.then(|| def.name.clone()));
         self.edit_slices(&mut writer, key, |slices| {
             // The API's endpoint replaces an early one.
             slices.retain(|slice| !def.backends.iter().any(|one| slice.is_early_for(one.ip)));
@@ -453,6 +493,8 @@ impl ServiceTable {
     fn edit_slices(&self, writer: &mut Writer, key: Key, edit: impl FnOnce(&mut Vec<SliceDef>)) {
         let slot = writer.slots.entry(key.clone()).or_default();
         edit(&mut slot.slices);
+        slot.private
+            .retain(|name| slot.slices.iter().any(|slice| slice.name == *name));
         let rollout = SliceDef::rollout_of(slot.slices.iter()).map(Box::<str>::from);
         let Some(service) = slot.service.clone() else {
             if slot.slices.is_empty() {
@@ -461,8 +503,7 @@ impl ServiceTable {
             return self.note_rollout(writer, &key, rollout.as_deref());
         };
         let before = service.set.load_full();
-        let set =
-            EndpointSet::compute(&self.here.load(), &service.def, slot.slices.iter(), &before);
+        let set = slot.endpoints(&self.here.load(), &service.def, &before);
         writer.count(&key, &before, &set);
         let set = Arc::new(set);
         service.set.store(set.clone());

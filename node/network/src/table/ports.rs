@@ -186,7 +186,7 @@ impl ServiceTable {
         let (namespace, name) = host_name(pod);
         let (namespace, name): (Arc<str>, Arc<str>) = (namespace.into(), name.into());
         let number = |(number, port): (usize, &HostPort)| (Box::from(number.to_string()), port.to);
-        self.put_slice(SliceDef {
+        let slice = SliceDef {
             namespace: namespace.clone(),
             name: name.clone(),
             service: name.clone(),
@@ -204,7 +204,8 @@ impl ServiceTable {
             }],
             is_early: false,
             rollout: None,
-        });
+        };
+        self.put_slice(slice, false);
         let port = |(number, port): (usize, &HostPort)| PortDef {
             name: number.to_string().into(),
             port: port.port,

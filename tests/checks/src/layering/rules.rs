@@ -481,6 +481,7 @@ pub const ALLOWED: &[Rule] = &[
     (
         "euston-health",
         &[
+            "euston-release",
             "euston-gateway",
             "euston-access",
             "euston-api",
