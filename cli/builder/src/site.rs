@@ -1,6 +1,11 @@
 //! Finds the static files of a project: the output of a front end's build, or a directory with an `index.html`.
 
+use std::path::Path;
+
+use anyhow::bail;
+
 use crate::handler::Handler;
+use crate::server_code;
 use crate::tree::{self, Tree, is_within, join, setting};
 use crate::typescript::detect::Package;
 
@@ -60,6 +65,34 @@ const TOOLS: &[(&str, &str, &str, Output)] = &[
     ("vite", "Vite", "dist", Output::SinglePage),
 ];
 
+/// For each tool whose output may have a server: the files with its settings, the signs of that in them, and the remedy.
+const SERVER_BUILDS: &[(&str, &[&str], &[&str], &str)] = &[
+    (
+        "Astro",
+        &["astro.config."],
+        &[
+            "@astrojs/node",
+            "@astrojs/cloudflare",
+            "@deno/astro-adapter",
+            "output: 'server'",
+            "output: \"server\"",
+        ],
+        "remove the adapter and `output`",
+    ),
+    (
+        "SvelteKit",
+        &["svelte.config.", "vite.config."],
+        &["adapter-node", "adapter-bun", "adapter-deno"],
+        "use @sveltejs/adapter-static",
+    ),
+    (
+        "Vite",
+        &["package.json"],
+        &["--ssr "],
+        "write euston.toml by hand, with only the client's output under [static]",
+    ),
+];
+
 /// Directories that are served beside a handler. The project's own directory would publish its code.
 const BESIDE_HANDLER: &[&str] = &["public", "frontend", "client", "web", "www"];
 const SERVES_FILES: &[&str] = &[
@@ -78,15 +111,52 @@ const ALONE: &[&str] = &[
     "src",
 ];
 
-pub(crate) fn find(tree: &Tree, handler: Option<&Handler>) -> Option<Site> {
+/// # Errors
+/// If the site would have server code.
+pub(crate) fn find(tree: &Tree, handler: Option<&Handler>) -> anyhow::Result<Option<Site>> {
     let packages = Package::all(tree);
     // A documentation site is not the application's front end.
     let mut packages = packages
         .iter()
         .filter(|package| handler.is_none() || !is_within(package.directory, "docs"));
-    packages
-        .find_map(|package| front_end(tree, package))
-        .or_else(|| plain(tree, handler))
+    if let Some((package, site)) = packages.find_map(|one| Some((one, front_end(tree, one)?))) {
+        check_settings(tree, package, site.kind)?;
+        return Ok(Some(site));
+    }
+    let site = plain(tree, handler);
+    if let Some(site) = &site {
+        check_files(tree, &join(&site.directory, ""))?;
+    }
+    Ok(site)
+}
+
+fn check_settings(tree: &Tree, package: &Package<'_>, kind: &str) -> anyhow::Result<()> {
+    for (_, names, signs, remedy) in SERVER_BUILDS.iter().filter(|(own, ..)| *own == kind) {
+        let mut files = tree.named(|name| names.iter().any(|start| name.starts_with(start)));
+        files.retain(|(path, _)| tree::parent(path) == package.directory);
+        // Settings may choose between adapters. The deployment then checks the output.
+        if let (Some(place), None) = (
+            tree::find(&files, signs),
+            tree::find(&files, &["adapter-static"]),
+        ) {
+            bail!(
+                "{place}: {kind} builds a server, which Euston cannot run and must not publish as files. For a static site, {remedy}"
+            );
+        }
+    }
+    Ok(())
+}
+
+fn check_files(tree: &Tree, directory: &str) -> anyhow::Result<()> {
+    let names = tree
+        .0
+        .keys()
+        .filter_map(|path| Path::new(path).strip_prefix(directory).ok()?.to_str());
+    let read = |name: &str| Ok(tree.text(&join(directory, name)).to_owned());
+    match server_code::find(directory, &names.collect(), read)? {
+        Some(name) => bail!(server_code::refusal(&Path::new(directory).join(name))),
+        None => Ok(()),
+    }
 }
 
 fn front_end(tree: &Tree, package: &Package<'_>) -> Option<Site> {
@@ -173,4 +243,74 @@ fn plain(tree: &Tree, handler: Option<&Handler>) -> Option<Site> {
             format!("{path}: it is published as a file, and does not run; move the site's files to a directory of their own, and name that under [static]")
         }).into_iter().chain(unknown)),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_site_with_a_server_is_refused() {
+        for (tool, script, name, text, expected) in [
+            (
+                "astro",
+                "",
+                "astro.config.ts",
+                "import a from '@astrojs/node'",
+                "astro.config.ts:1: Astro builds",
+            ),
+            (
+                "astro",
+                "",
+                "astro.config.ts",
+                "// import a from '@astrojs/node'",
+                "dist",
+            ),
+            (
+                "@sveltejs/kit",
+                "",
+                "svelte.config.js",
+                "'@sveltejs/adapter-node'",
+                "svelte.config.js:1: SvelteKit builds",
+            ),
+            (
+                "@sveltejs/kit",
+                "",
+                "svelte.config.js",
+                "'@sveltejs/adapter-static'",
+                "build",
+            ),
+            (
+                "vite",
+                "vite build --ssr a.js",
+                "a.js",
+                "",
+                "package.json:1: Vite builds",
+            ),
+            (
+                "koa",
+                "",
+                "a.js",
+                "require('koa')",
+                "\"a.js\" is server code",
+            ),
+        ] {
+            let package =
+                serde_json::json!({"scripts": {"build": script}, "dependencies": {tool: "1"}})
+                    .to_string();
+            let files = [
+                ("package.json", &*package),
+                ("index.html", ""),
+                (name, text),
+            ];
+            let tree = Tree(
+                files
+                    .map(|(path, text)| (path.to_owned(), text.to_owned()))
+                    .into(),
+            );
+            let outcome = find(&tree, None)
+                .map_or_else(|error| error.to_string(), |site| site.unwrap().directory);
+            assert!(outcome.starts_with(expected), "{outcome}");
+        }
+    }
 }

@@ -33,7 +33,7 @@ impl Plan {
         let found = languages::ALL.iter().filter_map(|one| (one.detect)(tree));
         let mut handlers = Vec::from_iter(found);
         handlers.sort_by_key(|handler| depth(&handler.path));
-        let (handler, site) = (handlers.first(), site::find(tree, handlers.first()));
+        let (handler, site) = (handlers.first(), site::find(tree, handlers.first())?);
         let go = tree
             .named(|name| name == "go.mod")
             .first()

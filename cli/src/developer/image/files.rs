@@ -192,6 +192,8 @@ impl Packed {
         self.inputs.push(dir.to_owned());
         self.inputs
             .extend(entries.iter().map(|one| one.path.clone()));
+        let files = entries.iter().filter(|entry| !entry.is_dir);
+        euston_builder::server_code::check_site(dir, files.map(|entry| entry.name.as_path()))?;
         entries.retain(|entry| !is_rules(&entry.name.to_string_lossy()));
         let (names, rules) = (file_names(&entries), Rules::read(dir)?);
         let has = |name: &str| names.contains(name);

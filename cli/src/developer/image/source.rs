@@ -57,6 +57,7 @@ impl Source {
         project: Option<&project::Project>,
         private: Vec<PathBuf>,
     ) -> anyhow::Result<Self> {
+        project.map_or(Ok(()), euston_builder::server_code::check_project)?;
         let (guest, files) = match project {
             Some(one) => (one.guest(), Files::of_project(one)),
             None if project::is_site(path) => (None, Files::of_site(path)?),
