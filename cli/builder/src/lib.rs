@@ -1,6 +1,7 @@
 //! Recognises, creates and builds projects, without a cluster. See README.md.
 //!
 //! Only the `euston` command uses this crate, and its API is not stable.
+#![doc(hidden)]
 
 pub mod adapter;
 pub mod cache;
