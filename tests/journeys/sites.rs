@@ -278,6 +278,7 @@ async fn a_sites_rules_apply_under_the_protections_of_their_targets() {
         &[
             ("shop/euston.toml", &settings),
             ("shop/dist/index.html", "home"),
+            ("shop/dist/admin.html", "secret"),
             ("shop/dist/orders", "secret"),
             ("shop/dist/admin/index.html", "secret"),
             ("shop/dist/_headers", "/*\r\n  X-Frame-Options: DENY\r\n"),
@@ -298,6 +299,7 @@ async fn a_sites_rules_apply_under_the_protections_of_their_targets() {
     for (path, status, name, value) in [
         ("/admin/index.html", 401, "location", None),
         ("/v1/admin/", 307, "location", Some("/admin/index.html")),
+        ("/admin.html", 307, "location", Some("/admin")),
         ("/v1/orders", 403, "etag", None),
         ("/v1/", 200, "x-frame-options", Some("DENY")),
         ("/old", 301, "location", Some("/new")),
@@ -313,6 +315,8 @@ async fn a_sites_rules_apply_under_the_protections_of_their_targets() {
             "{path}"
         );
     }
+    let again = stdout(&cluster, "deploy shop -o json");
+    assert!(again.contains("the node port bypasses"), "{again}");
     write(&cluster, &[("shop/dist/_headers", "/*\n  Basic-Auth: a:b")]);
     assert_fails(
         &euston(&cluster, "deploy shop"),

@@ -261,6 +261,8 @@ pub(crate) struct Reference {
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Spec {
     pub(crate) replicas: usize,
+    /// Of a Service.
+    pub(crate) r#type: String,
     pub(crate) template: Option<Box<Object>>,
     /// Its form differs between Services and workloads.
     pub(crate) selector: BTreeMap<String, serde_json::Value>,

@@ -216,6 +216,16 @@ async fn reaching_into_another_team_warns_until_teams_are_isolated() {
     all_respond([401, 200, 200, 200]).await;
     reports(session, WARNING).await;
 
+    for (verb, key, refusal) in [
+        ("label", "isolate-teams", "only as an annotation"),
+        ("annotate", "reserved-host", "resembles"),
+    ] {
+        session.expect(
+            &format!("{verb} ingressclass euston euston.dev/{key}=true"),
+            "",
+            (false, refusal),
+        );
+    }
     session.prints(
         "annotate ingressclass euston euston.dev/isolate-teams=true",
         "annotated",

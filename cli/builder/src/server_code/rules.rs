@@ -37,6 +37,7 @@ const FUNCTION_SIGNS: &[&str] = &[
     "exports.handler=",
     "functionhandler(req",
     "process.env.",
+    "\"firebase-functions/",
     "Netlify.env.",
     "Deno.env.",
 ];
@@ -45,6 +46,7 @@ const SOURCES: &[&str] = &["server", "ssr", "backend", "src"];
 const SERVER_PACKAGES: &[&str] = &[
     "express",
     "fastify",
+    "firebase-functions",
     "koa",
     "hono",
     "@hono/node-server",
@@ -84,7 +86,7 @@ pub(crate) fn find<'a>(
     for name in names {
         let is_foreign = |directory| matches!(file_name(directory), "node_modules" | "examples");
         if !ancestors(name).any(is_foreign)
-            && (site.is_server_output(name)
+            && (site.is_server_output(original(name))
                 || site.may_be_source(name) && is_server_source(name, &read(name)?))
         {
             return Ok(Some(name));
@@ -206,6 +208,13 @@ fn is_server_script(name: &str, text: &str) -> bool {
         .iter()
         .any(|sign| code.contains(sign))
         || is_function && FUNCTION_SIGNS.iter().any(|sign| code.contains(sign))
+}
+
+/// A source map or a compressed copy reveals as much as its file.
+fn original(name: &str) -> &str {
+    [".br", ".gz", ".zst", ".map"]
+        .iter()
+        .fold(name, |name, end| name.strip_suffix(end).unwrap_or(name))
 }
 
 /// The directories that contain a path, down to the empty one.

@@ -42,6 +42,7 @@ fn the_server_builds_of_frameworks_are_found() {
             "Cloudflare Workers",
             "shop/index.js shop/wrangler.json client/index.html",
         ),
+        ("Cloudflare Pages", "_worker.js.map index.html"),
         ("Vercel", "functions/render.func/a.mjs static/index.html"),
     ] {
         assert_eq!(
@@ -58,6 +59,10 @@ fn the_sources_of_servers_are_found() {
     let bundled = format!("{}var a=require(\"express\")", ";".repeat(9000));
     for (name, text) in [
         ("index.js", EXPRESS),
+        (
+            "functions/index.js",
+            "require('firebase-functions/v2/https')",
+        ),
         ("backend/routes/users.ts", EXPRESS),
         ("server.cjs", &bundled),
         ("app.js", "require('node:http').createServer()"),

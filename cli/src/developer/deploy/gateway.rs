@@ -1,11 +1,13 @@
 //! The domains, protections and node port of a release. No I/O.
 
 use anyhow::ensure;
-use euston_gateway::annotations::{AUTH_URL, BASIC_AUTH_SECRET, FORCE_TLS};
+use euston_gateway::annotations::{AUTH_URL, BASIC_AUTH_SECRET, FORCE_TLS, restricts};
 use euston_gateway::policy::service_of_url;
 use euston_release::{Exposure, Https, NodePort, Objects};
+use serde_json::Value;
 
 use super::args::DeployArgs;
+use super::json::{items, text};
 use super::plan::Plan;
 
 pub(super) fn password_secret(args: &DeployArgs) -> Option<&String> {
@@ -147,4 +149,25 @@ pub(super) fn warnings(args: &DeployArgs, plan: &Plan, result: &Exposure) -> Vec
         ));
     }
     all
+}
+
+/// For an application with a node port: a warning for each of the namespace's `ingresses` that restricts access to it.
+pub(super) fn bypassed(name: &str, ingresses: &[Value]) -> Vec<String> {
+    let is_bypassed = |ingress: &&Value| {
+        let mut annotations = ingress["metadata"]["annotations"]
+            .as_object()
+            .into_iter()
+            .flatten();
+        let rules = items(&ingress["spec"]["rules"]).iter();
+        let mut paths = rules.flat_map(|rule| items(&rule["http"]["paths"]));
+        annotations.any(|(key, value)| restricts(key, text(value)))
+            && paths.any(|path| path["backend"]["service"]["name"] == name)
+    };
+    let warning = |ingress: &Value| {
+        format!(
+            r#"the node port bypasses the Ingress {}; close it with `kubectl patch service {name} -p '{{"spec": {{"type": "ClusterIP"}}}}'`"#,
+            text(&ingress["metadata"]["name"])
+        )
+    };
+    ingresses.iter().filter(is_bypassed).map(warning).collect()
 }

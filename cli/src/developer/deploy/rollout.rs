@@ -121,6 +121,12 @@ pub(super) async fn run(
         );
         let exposure = objects.exposure();
         warnings.extend(gateway::warnings(args, plan, &exposure));
+        if exposure.has_node_port() {
+            warnings.extend(gateway::bypassed(
+                &plan.name,
+                &target.list_optional("Ingress").await?,
+            ));
+        }
         warnings.extend(progress::why_unchecked(&workload));
         if let Some(events) = &applied.events {
             spinner.set_message("waiting for the subscriptions");

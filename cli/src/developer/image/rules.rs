@@ -81,6 +81,13 @@ impl Rules {
         all.extend(misplaced.map(|name| {
             format!("{name:?} is published as a file; rules apply only at the top of the site")
         }));
+        let is_misnamed = |name: &&String| {
+            [HEADERS, REDIRECTS, "netlify.toml", "vercel.json"]
+                .contains(&name.to_ascii_lowercase().trim_end_matches(".txt"))
+        };
+        all.extend(names.iter().filter(is_misnamed).map(|name| {
+            format!("{name:?} has no effect, and is published with any password in it; only {HEADERS} and {REDIRECTS} have rules")
+        }));
         if all.len() > NAMED_MAX {
             let more = all.drain(NAMED_MAX..).count();
             all.push(format!("the site's rules have {more} more problems"));

@@ -92,6 +92,15 @@ fn validate_annotations(
 }
 
 fn validate_class(request: &Request<'_>, object: &IngressClass) -> Result<()> {
+    let stored = request.old.and_then(|old| old.meta().labels.as_ref());
+    let labels = object.metadata.labels.iter().flat_map(|all| all.keys());
+    let mut new = labels.filter(|key| stored.is_none_or(|all| !all.contains_key(*key)));
+    if let Some(key) = new.find_map(|key| class::resembled(key)) {
+        return Err(request.forbidden(
+            object,
+            &format!("{key} has an effect only as an annotation"),
+        ));
+    }
     validate_annotations(request, object, |key, value| {
         if let Some(entry) = Reservations::invalid_entry(object).filter(|_| key == RESERVED_HOSTS) {
             return Err(format!(

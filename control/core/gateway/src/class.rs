@@ -1,5 +1,6 @@
 //! The settings of an IngressClass. No Role can grant the right to change one.
 
+use euston_api::gateway::RESERVED_HOSTS;
 use euston_api::ingress::is_ours;
 use ipnet::IpNet;
 use k8s_openapi::api::networking::v1::IngressClass;
@@ -49,9 +50,16 @@ pub fn check(key: &str, value: &str) -> Result<(), String> {
         DEFAULTS if value != "nginx" => Err("must be nginx".into()),
         ISOLATE_TEAMS if !["true", "false"].contains(&value) => Err("must be true or false".into()),
         TRUSTED_PROXIES => values::ranges(value.trim()).map(drop),
-        _ if key != ISOLATE_TEAMS && keys::is_near(key, ISOLATE_TEAMS) => {
-            Err(format!("the key is unknown, but resembles {ISOLATE_TEAMS}"))
-        }
-        _ => Ok(()),
+        _ => match resembled(key).filter(|known| *known != key) {
+            Some(known) => Err(format!("the key is unknown, but resembles {known}")),
+            None => Ok(()),
+        },
     }
+}
+
+/// The setting that a key is, or is a misspelling of.
+pub fn resembled(key: &str) -> Option<&'static str> {
+    [DEFAULTS, ISOLATE_TEAMS, RESERVED_HOSTS, TRUSTED_PROXIES]
+        .into_iter()
+        .find(|known| keys::is_near(key, known))
 }

@@ -50,13 +50,19 @@ pub fn of_release<E>(
     if !is_checked && all().any(|name| SCRIPTS.contains(&extension(name)) && is_of_server(name)) {
         return Ok(Vec::new());
     }
+    let bundled = BTreeSet::from_iter(all().filter(|name| hash(name).is_some()).map(directory));
     let (mut pending, mut unreached) = (Vec::new(), HashMap::<_, Vec<_>>::new());
     for name in all().filter(|name| !is_of_server(name)) {
-        match hash(name) {
+        match hash(name).or_else(|| plain_hash(name).filter(|_| bundled.contains(directory(name))))
+        {
             Some(_) if is_checked && CLIENT_DIRECTORIES.iter().any(|dir| name.starts_with(dir)) => {
                 pending.push(name)
             }
             Some(hash) => unreached.entry(hash).or_default().push(name),
+            // The hash is in the name of the directory.
+            None if is_checked && name.starts_with("_next/static/") && extension(name) == "js" => {
+                pending.push(name)
+            }
             None => pending.extend((extension(name) == "html").then_some(name)),
         }
     }
@@ -88,6 +94,19 @@ pub fn of_release<E>(
 
 fn extension(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or_default()
+}
+
+fn directory(name: &str) -> &str {
+    name.rsplit_once('/').map_or("", |(directory, _)| directory)
+}
+
+/// A few of Rollup's hashes look like words. They count beside files whose hashes are certain.
+fn plain_hash(name: &str) -> Option<&str> {
+    let stem = name.strip_suffix(".js").or(name.strip_suffix(".css"))?;
+    let tail = tail(stem).filter(|tail| tail.chars().all(is_in_hash))?;
+    stem.strip_suffix(tail)?
+        .ends_with(['-', '.'])
+        .then_some(tail)
 }
 
 fn is_of_server(name: &str) -> bool {

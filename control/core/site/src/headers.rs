@@ -47,6 +47,7 @@ impl Headers {
     pub fn parse(text: &str) -> Result<(Self, Vec<Problem>), Problem> {
         let (mut rules, mut ignored, mut count) = (Vec::new(), Vec::new(), Count::default());
         let mut current: Option<(Source, Vec<Change>)> = None;
+        let mut bytes = 0;
         for (line, text) in lines::of(text) {
             let problem = |reason| Problem {
                 file: HEADERS,
@@ -72,12 +73,16 @@ impl Headers {
                 match source(text) {
                     Ok(source) => {
                         count.add(&source).map_err(problem)?;
-                        current = Some((source, Vec::new()));
+                        (current, bytes) = (Some((source, Vec::new())), 0);
                     }
                     Err(why) => ignored.push(problem(why)),
                 }
             } else if let Some((source, changes)) = &mut current {
+                bytes += text.len();
                 match change(text, source) {
+                    Ok(_) if changes.len() == CHANGES_MAX || bytes > BYTES_MAX => {
+                        return Err(problem(Reason::TooLarge));
+                    }
                     Ok(change) => changes.push(change),
                     Err(why) => ignored.push(problem(why)),
                 }

@@ -38,6 +38,9 @@ pub enum Reason {
         "a file can have {RULES_MAX} rules, and {PATTERNS_MAX} with `*`, placeholders or query parameters"
     )]
     TooMany,
+    /// A block of `_headers` that no response could have.
+    #[error("a response can get 200 headers and 32 KiB")]
+    TooLarge,
     /// A syntax error.
     #[error("expected {0}")]
     Expected(&'static str),

@@ -13,6 +13,8 @@ pub const RULES_DIRECTORY: &str = "rules";
 pub const PREVIOUS_DIRECTORY: &str = "previous";
 /// On the response to a rewritten request: the path that the site received, a space, and the path of the file that it served.
 pub static REWRITTEN: HeaderName = HeaderName::from_static("euston-rewritten");
+/// On the response with a file that has several [`aliases`]: what the file's path has after the requested one.
+pub static SUFFIX: HeaderName = HeaderName::from_static("euston-file-suffix");
 
 /// What no part of a URL may have.
 pub(crate) const IN_URL: &AsciiSet = &CONTROLS

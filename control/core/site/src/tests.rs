@@ -205,9 +205,23 @@ fn only_files_for_browsers_are_client_assets() {
         assets("a.txt", false),
         "7.3f9a01bc.js 7.3f9a01bc.js.br main-A1b2C3d4.js"
     );
+    for name in [
+        "assets/Cart-Bbaqgqkx.js",
+        "_next/static/x1/_buildManifest.js",
+    ] {
+        assert!(assets(name, true).contains(name));
+    }
+    assert!(!assets("js/my-checkout.js", true).contains("checkout"));
     assert_eq!(assets("server/entry.mjs", false), "");
     assert_eq!(
         assets("server/main-A1b2C3d4.js", true),
         "7.3f9a01bc.js 7.3f9a01bc.js.br assets/lazy-B7xq2LkD.js main-A1b2C3d4.js"
     );
+}
+
+#[test]
+fn a_block_of_headers_that_no_response_could_have_is_refused() {
+    let parse = |lines: String| Headers::parse(&format!("/*\n{lines}")).is_ok();
+    assert!(parse("a: b\n".repeat(200)) && !parse("a: b\n".repeat(201)));
+    assert!(!parse(format!("a: {}", "b".repeat(33 << 10))));
 }

@@ -83,6 +83,42 @@ pub(super) fn check(facts: &Facts, out: &mut Vec<Problem>) {
         check_authentication(Source::Ingress(ingress), &known, out);
     }
     check_placement(facts, out);
+    check_node_ports(facts, out);
+}
+
+fn check_node_ports(facts: &Facts, out: &mut Vec<Problem>) {
+    let services = facts.objects.of("Service").iter();
+    let open = services.filter(|one| one.spec.r#type == "NodePort");
+    let open: HashSet<_> = open.map(|one| one.subject("Service")).collect();
+    for ingress in &facts.objects.ingresses {
+        let (source, mut all) = (
+            Source::Ingress(ingress),
+            ingress.metadata.annotations.iter().flatten(),
+        );
+        let rules = ingress
+            .spec
+            .iter()
+            .flat_map(|spec| spec.rules.iter().flatten());
+        let paths = rules
+            .flat_map(|rule| &rule.http)
+            .flat_map(|http| &http.paths);
+        let mut backends = paths.flat_map(|path| &path.backend.service);
+        if all.any(|(key, value)| annotations::restricts(key, value))
+            && let Some(service) = backends
+                .find(|to| open.contains(&Subject::new(source.namespace(), "Service", &to.name)))
+        {
+            let message = format!(
+                "the node port of the Service {} is not under its restrictions",
+                service.name
+            );
+            out.push(subject_of(source).problem(
+                Warning,
+                "ProtectionBypassed",
+                &message,
+                "give the Service the type ClusterIP",
+            ));
+        }
+    }
 }
 
 fn check_authentication(source: Source<'_>, known: &Known<'_>, out: &mut Vec<Problem>) {

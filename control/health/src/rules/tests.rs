@@ -204,12 +204,19 @@ impl Facts {
         self.add("Trigger", "t", trigger);
     }
 
-    /// An Ingress with this annotation. The Secret `empty` has no users.
+    /// An Ingress with this annotation. The Secret `empty` has no users, and a value with `bypassed` gives the Service a node port.
     fn protect(&mut self, key: &str, value: &str) {
         let class =
             json!({"metadata": {"name": "euston"}, "spec": {"controller": "euston.dev/gateway"}});
         let metadata = json!({"namespace": "team", "name": "web", "annotations": {format!("euston.dev/{key}"): value}});
-        let ingress = json!({"metadata": metadata, "spec": {"ingressClassName": "euston"}});
+        let path = json!({"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "back", "port": {"number": 80}}}});
+        let kind = if value.contains("bypassed") {
+            "NodePort"
+        } else {
+            "ClusterIP"
+        };
+        self.add("Service", "back", json!({"spec": {"type": kind}}));
+        let ingress = json!({"metadata": metadata, "spec": {"ingressClassName": "euston", "rules": [{"http": {"paths": [path]}}]}});
         self.objects
             .ingresses
             .push(euston_json::from_value(&ingress).unwrap());
@@ -410,6 +417,7 @@ fn a_protection_that_closes_paths_or_is_ignored_is_a_failure() {
         (|f| f.protect("auth-url", "http://gone/"), "PathsClosed"),
         (|f| f.protect("auth-url", "http://gone.team/"), "PathsClosed"),
         (|f| f.protect("auth-url", "http://gone.bank.svc/"), "PathsClosed TeamIsolation?"),
+        (|f| f.protect("auth-url", "https://bypassed.example/"), "ProtectionBypassed?"),
         (|f| f.protect("auth-uri", "http://front/"), "PathsClosed"),
         (|f| f.protect("basic-auth-secret", "gone"), "PathsClosed"),
         (|f| f.protect("basic-auth-secret", "empty"), "PasswordsInvalid"),

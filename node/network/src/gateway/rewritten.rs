@@ -1,4 +1,4 @@
-//! Keeps a file under the protections of its own path when a site's `_redirects` serves it at another.
+//! Keeps a file under the protections of its own path when a site serves it at another, by `_redirects` or as `/a` for `a.html`.
 //!
 //! The site names the file in its response. The response passes only if the client could have requested the file directly, with
 //! no protection other than those that it has passed. Otherwise the client is sent to the file's path.
@@ -9,7 +9,7 @@ use super::routes::{Found, Routes};
 use crate::body::{Body, plain};
 use euston_gateway::model::Socket;
 use euston_gateway::policy::HttpsOnly;
-use euston_site::names::{self, REWRITTEN};
+use euston_site::names::{self, REWRITTEN, SUFFIX};
 use http::{HeaderMap, Method, Response, StatusCode, header};
 use std::sync::Arc;
 
@@ -26,6 +26,10 @@ pub(super) struct Routed<'a> {
 
 impl Routed<'_> {
     pub(super) fn check(&self, mut response: Response<Body>) -> Response<Body> {
+        if let Some(suffix) = response.headers_mut().remove(&SUFFIX) {
+            let protected = self.restricted_alias(suffix.to_str().unwrap_or_default());
+            return protected.map_or(response, |path| redirect(&path));
+        }
         let Some((received, file)) = names::rewritten(response.headers()) else {
             return response;
         };
@@ -48,6 +52,24 @@ impl Routed<'_> {
         } else {
             unpublished()
         }
+    }
+
+    /// Another path of the requested file that is restricted, while the request's is open.
+    fn restricted_alias(&self, suffix: &str) -> Option<String> {
+        if rules(self.found).any(|own| own.origin().policy.restricts()) {
+            return None;
+        }
+        let (sent, headers) = (normalize(self.path.as_bytes()), HeaderMap::new());
+        let file = names::encode(&String::from_utf8_lossy(&sent)) + suffix;
+        let is_restricted = |path: &&str| {
+            let asked = Asked::new(self.host, (path, None), &Method::GET, &headers);
+            let direct = self.routes.route(self.socket, self.tls, &asked);
+            // A rule that matches the request too has an exception for it, such as `/login` below `/`.
+            rules(&direct).any(|rule| rule.origin().policy.restricts() && !rule.matches(&sent))
+                || asked.is_too_costly()
+        };
+        let mut others = names::aliases(&file).filter(|path| *path != self.path);
+        others.find(is_restricted).map(str::to_owned)
     }
 
     fn has_passed(&self, rule: &Entry) -> bool {
@@ -136,6 +158,9 @@ mod tests {
             ("a", "/", "Prefix", None),
             ("a", "/admin", "Prefix", Some("one")),
             ("a", "/report", "Exact", Some("two")),
+            ("a", "/admin/login", "Exact", None),
+            ("a", "/page.html", "Exact", Some("one")),
+            ("a", "/staff/index.html", "Exact", Some("one")),
             ("b", "/shop", "Prefix", None),
             ("b", "/shop/admin", "Prefix", Some("one")),
         ]
@@ -157,15 +182,26 @@ mod tests {
             ("a", "/admin/x", "/admin/x /admin/index.html", "200"),
             ("a", "/admin/x", "/admin/x /index.html", "200"),
             ("a", "/admin/x", "/admin/x /report", "307 /report"),
+            ("a", "/page", ".html", "307 /page.html"),
+            ("a", "/staff/", "index.html", "307 /staff/index.html"),
+            ("a", "/admin%2Ehtml", "", "307 /admin"),
+            ("a", "/report.gz", "", "307 /report"),
+            ("a", "/admin/login", ".html", "200"),
+            ("a", "/", "index.html", "200"),
             ("b", "/shop/x", "/x /index.html", "200"),
             ("b", "/shop/%78", "/x /admin/a", "307 /shop/admin/a"),
             ("b", "/shop/x", "/shop/x /admin/a", "403"),
             ("b", "/shop/x", "/public/x /admin/a", "403"),
         ] {
             let mut response = plain(StatusCode::OK, "content");
-            response
-                .headers_mut()
-                .insert(&REWRITTEN, mark.parse().unwrap());
+            response.headers_mut().insert(
+                if mark.contains(' ') {
+                    &REWRITTEN
+                } else {
+                    &SUFFIX
+                },
+                mark.parse().unwrap(),
+            );
             let routed = Routed {
                 routes: &routes,
                 socket: Socket::HTTP,

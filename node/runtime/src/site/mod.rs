@@ -19,6 +19,7 @@ use euston_site::{Action, names};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use index::{Entry, Target};
+use percent_encoding::percent_decode_str;
 use std::any::Any;
 use std::sync::Arc;
 
@@ -82,7 +83,9 @@ impl Site {
             (Some(action), _) if action.is_forced || !self.has_handler => {
                 Box::pin(self.rewrite(request, &action)).await
             }
-            (_, Some(Target::File(file))) => self.respond(file, method, headers).await,
+            (_, Some(Target::File(file))) => {
+                mark_aliased(path, file, self.respond(file, method, headers).await)
+            }
             (_, Some(Target::Directory(_))) => return Served::Response(add_slash(&request.uri)),
             (action, None) if self.has_handler => {
                 return Served::Passed(is_read.then(|| self.page(request, action)).flatten());
@@ -201,6 +204,22 @@ impl Site {
             plain(StatusCode::INTERNAL_SERVER_ERROR, "cannot read the file")
         })
     }
+}
+
+/// Lets the gateway apply the protections of the file's other paths.
+fn mark_aliased(path: &str, file: &Entry, mut response: Response<Body>) -> Response<Body> {
+    if names::aliases(&file.name).nth(1).is_some() {
+        let asked = percent_decode_str(path).count().saturating_sub(1);
+        let suffix = match file.name.get(asked..) {
+            Some("index.html") => "index.html",
+            Some(".html") => ".html",
+            _ => "",
+        };
+        response
+            .headers_mut()
+            .insert(&names::SUFFIX, HeaderValue::from_static(suffix));
+    }
+    response
 }
 
 fn accepts_html(headers: &HeaderMap) -> bool {

@@ -258,6 +258,7 @@ async fn rules_redirect_rewrite_and_add_headers() {
     for (request, name, expected) in [
         ("GET /old?a", "location", "/new?a"),
         ("GET /orders/7", "x-frame-options", "DENY"),
+        ("GET /%61bout", "euston-file-suffix", ".html"),
         ("GET /v1/about", "euston-rewritten", "/v1/about /about.html"),
         ("GET /v1/about", "cache-control", "max-age=60"),
         ("GET /about", "cache-control", "no-cache"),

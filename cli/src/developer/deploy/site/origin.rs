@@ -12,15 +12,18 @@ use crate::developer::deploy::args::DeployArgs;
 /// On the image's manifest.
 pub(super) const ANNOTATION: &str = "euston.dev/site-origin";
 /// Names of folders that do not identify a project.
-const COMMON: [&str; 24] = [
+const COMMON: [&str; 31] = [
     "app",
     "apps",
     "book",
     "browser",
     "build",
+    "bundle",
     "client",
     "dist",
+    "doc",
     "docs",
+    "export",
     "frontend",
     "htdocs",
     "html",
@@ -29,11 +32,15 @@ const COMMON: [&str; 24] = [
     "packages",
     "public",
     "public-html",
+    "pwa",
     "site",
+    "spa",
     "src",
     "static",
+    "storybook-static",
     "ui",
     "web",
+    "web-build",
     "website",
     "www",
     "wwwroot",

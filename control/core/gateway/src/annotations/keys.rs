@@ -61,7 +61,12 @@ pub fn is_of_release(key: &str) -> bool {
 
 /// Whether ignoring the annotation would let in clients that it refuses, or let them forge an identity.
 pub fn restricts(key: &str, value: &str) -> bool {
-    restricts_ingress(key, value) || [BASIC_AUTH_SECRET, AUTH_URL, AUTH_HEADERS].contains(&key)
+    let of_pomerium = key.strip_prefix("ingress.pomerium.io/");
+    of_pomerium.is_some_and(|name| {
+        (name == "policy" || name.starts_with("allowed_") || name == "allow_any_authenticated_user")
+            && !is_off(value)
+    }) || restricts_ingress(key, value)
+        || [BASIC_AUTH_SECRET, AUTH_URL, AUTH_HEADERS].contains(&key)
 }
 
 /// Whether the annotation [`restricts`] or limits clients, or is a misspelling of one that does.
@@ -112,11 +117,16 @@ pub(super) fn intended(key: &str) -> Option<String> {
     {
         return None;
     }
-    let folded = key.to_ascii_lowercase().replace('_', "-");
+    let folded = key
+        .to_ascii_lowercase()
+        .replace('_', "-")
+        .replace(".k8s.io/", ".kubernetes.io/");
     let Some(slash) = folded.rfind('/') else {
         let own = PROTECTIONS.iter().map(|(own, _)| (*own).to_owned());
         let mut all = own.chain(nginx_names().map(|name| format!("{NGINX}{name}")));
-        return all.find(|known| is_near(&folded, known));
+        return all.find(|known| {
+            is_near(&folded, known) || known == BASIC_AUTH_SECRET && known[OWN.len()..] == folded
+        });
     };
     let (prefix, name) = folded.split_at(slash + 1);
     let has_own_prefix = is_near(prefix, OWN) || prefix.split(['.', '/']).next() == Some("euston");
@@ -138,5 +148,10 @@ pub(super) fn intended(key: &str) -> Option<String> {
     let own = own
         .map(|(own, _)| *own)
         .or(is_about_passwords.then_some(BASIC_AUTH_SECRET));
-    own.map(str::to_owned).or(of_nginx)
+    let is_about_sources = name
+        .split('-')
+        .any(|word| matches!(word, "allowlist" | "whitelist" | "denylist"));
+    own.map(str::to_owned)
+        .or(of_nginx)
+        .or(is_about_sources.then(|| format!("{NGINX}allowlist-source-range")))
 }

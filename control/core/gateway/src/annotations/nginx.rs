@@ -46,6 +46,7 @@ pub(super) fn is_restricting_snippet(key: &str, value: &str) -> bool {
         match (words.next(), words.next()) {
             (Some("deny" | "internal"), _) => true,
             (Some("auth_basic" | "auth_request"), value) => value != Some("off"),
+            (Some("ssl_verify_client"), value) => value == Some("on"),
             (Some("return"), Some(status)) => status.starts_with('4'),
             _ => false,
         }

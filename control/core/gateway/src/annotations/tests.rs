@@ -153,6 +153,12 @@ fn only_keys_that_resemble_a_protection_are_misspellings() {
             "basic-auth basicAuthSecret password-secret rate-limit auth_url https-only limit-rps",
             true,
         ),
+        (keys::OWN, "ip-allowlist", true),
+        (
+            "",
+            "basic-auth-secret nginx.ingress.k8s.io/auth-url ingress.pomerium.io/policy",
+            true,
+        ),
         ("euston.io/", "basic-auth-secret", true),
         (NGINX, "auth-uri limit-rpn whitelist-source-ranges", true),
         (

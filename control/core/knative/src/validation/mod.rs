@@ -62,6 +62,11 @@ pub fn validate(object: &Value, settings: &Settings) -> Report {
         if key.starts_with(scaling::PREFIX) {
             let detail = "autoscaling annotations belong in spec.template.metadata.annotations";
             report.errors.forbidden(annotations.key(key), detail);
+        } else if key == labels::VISIBILITY && !meta.labels.iter().any(|all| all.contains_key(key))
+        {
+            report
+                .errors
+                .forbidden(annotations.key(key), "it restricts access only as a label");
         }
     }
     if matches!(kind, "Service" | "Route") {

@@ -60,6 +60,12 @@ fn each_violation_is_one_error_at_its_field() {
         ),
         (
             "Service",
+            "/metadata",
+            json!({"annotations": {(labels::VISIBILITY): "cluster-local"}}),
+            "visibility]",
+        ),
+        (
+            "Service",
             "/spec",
             json!({"template": null}),
             "spec.template",
