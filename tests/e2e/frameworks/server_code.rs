@@ -43,7 +43,7 @@ fn no_command_publishes_server_code() {
     for args in [
         "deploy",
         "deploy --no-build",
-        "deploy dist",
+        "deploy dist --name copy",
         "image push . shop",
         "image push dist shop",
     ] {

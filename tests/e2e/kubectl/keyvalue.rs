@@ -58,14 +58,16 @@ async fn check(client: &kube::Client, pod: &str, path: &str, expect: &str) {
     );
 }
 
-/// `euston kv`, and what it printed.
+/// `euston kv`, and what it printed besides its target.
 fn kv(cluster: &Cluster, line: &str) -> (bool, String) {
     let mut command = Command::new(binary());
     command.arg("--kubeconfig").arg(cluster.kubeconfig());
     command.arg("kv").args(line.split(' ')).stdin(Stdio::null());
     let piped = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let out = finish(piped.spawn().unwrap(), line);
-    let text = [out.stdout, out.stderr].concat();
+    let errors = out.stderr.split_inclusive(|byte| *byte == b'\n');
+    let errors = Vec::from_iter(errors.filter(|line| !line.starts_with(b"Target: ")));
+    let text = [out.stdout, errors.concat()].concat();
     (
         out.status.success(),
         String::from_utf8_lossy(&text).into_owned(),

@@ -99,9 +99,16 @@ fn a_project_is_built_and_its_file_decides_the_workload() {
 
     // Another field manager now owns the variable and the limit.
     session.prints("rollout undo deployment/web", "rolled back");
+    session.prints("get ingress", "localhost");
     session.prints("set env deployment/web EXTRA=1", "updated");
     let third = with("port = 3001").unwrap();
-    let removed = [removed[0], "variable EXTRA", removed[1], removed[2]];
+    let removed = [
+        removed[0],
+        "variable EXTRA",
+        removed[1],
+        removed[2],
+        removed[3],
+    ];
     assert_eq!(
         (&third["removed"], url(&third)),
         (&json!(removed), url(&second))

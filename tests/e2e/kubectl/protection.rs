@@ -221,6 +221,31 @@ fn nodes_refuse_what_bypasses_a_private_release() {
 }
 
 #[test]
+fn a_rollback_takes_no_address_from_another_application() {
+    let Some(shop) = Shop::start() else { return };
+    let port = free_node_port();
+    shop.deploy(A, &[&format!("node-port = {port}")]).unwrap();
+    shop.deploy(B, &[PUBLIC, &format!("node-port = {}", free_node_port())])
+        .unwrap();
+    for (flags, refusal) in [
+        (format!("--domain {A}"), "already serves the domain"),
+        (format!("--node-port {port}"), "has the node port"),
+    ] {
+        let flags = format!("{} --name blog {flags}", guest("hello.wasm"));
+        deploy(shop.projects.path(), &shop.session.cluster, &flags).unwrap();
+        let error = shop.roll_back();
+        assert!(error.contains(refusal), "{error}");
+        assert!(
+            !shop
+                .session
+                .run("get replicasets -o yaml")
+                .contains("rolled-back")
+        );
+        shop.responds(B, "", "Hello, public!");
+    }
+}
+
+#[test]
 fn a_release_needs_the_rights_for_what_it_changes() {
     let Some(shop) = Shop::start() else { return };
     let session = &shop.session;

@@ -153,9 +153,10 @@ async fn a_team_prunes_only_its_own_images_and_none_that_another_team_uses() {
     );
     let warning = stderr(&euston(&root, &["image", "delete", "shop/app:v1"]));
     assert!(warning.contains("pods/tagged in default"), "{warning}");
-    assert_eq!(
-        stderr(&euston(&root, &["image", "delete", "bank/app:v1"])),
-        ""
+    let target = stderr(&euston(&root, &["image", "delete", "bank/app:v1"]));
+    assert!(
+        target.starts_with("Target: ") && target.lines().count() == 1,
+        "{target}"
     );
 }
 

@@ -26,7 +26,7 @@ pub(super) enum AppCommand {
     /// Set the number of pods
     #[command(allow_missing_positional = true)]
     Scale(ScaleArgs),
-    /// Return to the last working release, with its image and variables
+    /// Return to the last working release, with its image, variables, domains and protections
     Rollback(RollbackArgs),
     /// Delete an application and its undelivered events, and keep its other data
     Delete(DeleteArgs),

@@ -171,6 +171,12 @@ async fn switch(
     from: Option<&Release<'_>>,
     template: &Value,
 ) -> anyhow::Result<()> {
+    // A refusal must leave no mark.
+    if app.kind == "Deployment" && app.is_deployed() {
+        let mut trial = target.get(app.kind, app.name()).await?;
+        trial["spec"]["template"] = spec_fields(app, template)["template"].take();
+        target.validate(trial).await?;
+    }
     // First, because the mark also exempts the rollout from its check.
     if let Some(from) = from {
         let mark = |set: &mut Value| {

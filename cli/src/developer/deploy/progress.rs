@@ -115,7 +115,7 @@ pub(crate) fn of_deployment(
     {
         if !release.is_settled() && wanted > 0 {
             return Progress::Pending(
-                "waiting for the previous pods to stop, which are still protected".into(),
+                "the new pods serve; the cluster updates the protections once the previous pods are gone, also those of a lost node".into(),
             );
         }
         return Progress::Done;

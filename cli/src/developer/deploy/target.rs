@@ -155,6 +155,25 @@ impl Target {
         }
     }
 
+    /// Fails if the server would refuse to replace the object with this one.
+    pub(crate) async fn validate(&self, object: Value) -> anyhow::Result<()> {
+        let kind = text(&object["kind"]).to_owned();
+        let mut object: DynamicObject = serde_json::from_value(object)?;
+        object.metadata.resource_version = None;
+        let params = PostParams {
+            dry_run: true,
+            field_manager: None,
+        };
+        let (api, name) = (
+            self.api(&kind),
+            object.metadata.name.as_deref().unwrap_or_default(),
+        );
+        let result = Box::pin(api.replace(name, &params, &object)).await;
+        result
+            .map(drop)
+            .map_err(|error| self.error("write", &kind, error))
+    }
+
     /// Fails if the object has changed since it was read.
     pub(crate) async fn delete_unchanged(&self, kind: &str, object: &Value) -> anyhow::Result<()> {
         let metadata = &object["metadata"];

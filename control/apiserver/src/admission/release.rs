@@ -10,8 +10,8 @@ use euston_model::error::Result;
 use euston_model::kind::Part;
 use euston_model::object::AnyObject;
 use euston_release::{
-    Action as Change, Cause, Exposure, Kind, Objects, RELEASE, REQUEST, STATUS, Stage, Status,
-    application, carry_over,
+    Action as Change, Cause, Exposure, Kind, NodePort, Objects, RELEASE, REQUEST, STATUS, Stage,
+    Status, application, carry_over,
 };
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::Service;
@@ -21,6 +21,7 @@ use serde_json::json;
 
 use super::plugin::{Lookup, Plugin, Request};
 use crate::access::Access;
+use crate::resources::table::Table;
 
 /// The Services and Ingresses are not admission inputs. A stale copy can only admit a release that restores it.
 pub struct Releases {
@@ -97,6 +98,52 @@ impl Plugin for Releases {
 }
 
 impl Releases {
+    /// Refuses a domain or node port that another application has, as it may have since the release that a rollback restores.
+    fn check_addresses(
+        &self,
+        namespace: &str,
+        wanted: &Exposure,
+        own: &Objects,
+    ) -> std::result::Result<(), String> {
+        let present = own.exposure().domains;
+        for host in wanted.domains.iter().filter(|host| !present.contains(host)) {
+            for (_, other) in self.ingresses.within(namespace) {
+                let rules = other
+                    .spec
+                    .iter()
+                    .flat_map(|spec| spec.rules.iter().flatten());
+                let rules = rules.filter(|rule| rule.host.as_ref() == Some(host));
+                let mut paths = rules
+                    .flat_map(|rule| &rule.http)
+                    .flat_map(|http| &http.paths);
+                let name = other.metadata.name.as_deref().unwrap_or_default();
+                if name != own.name() && paths.any(|one| one.path.as_deref() == Some("/")) {
+                    return Err(format!(
+                        "the Ingress {name} already serves the domain {host}"
+                    ));
+                }
+            }
+        }
+        if let NodePort::Fixed(number) = wanted.node_port
+            && own.node_port() != Some(number)
+        {
+            let all = self.services.all();
+            let others = all.iter().filter(|one| {
+                (
+                    one.metadata.namespace.as_deref(),
+                    one.metadata.name.as_deref(),
+                ) != (Some(namespace), Some(own.name()))
+            });
+            let mut ports = others
+                .flat_map(|one| &one.spec)
+                .flat_map(|spec| spec.ports.iter().flatten());
+            if ports.any(|port| port.node_port == Some(number.into())) {
+                return Err(format!("another Service has the node port {number}"));
+            }
+        }
+        Ok(())
+    }
+
     fn of_deployment(
         &self,
         new: &Deployment,
@@ -130,9 +177,9 @@ impl Releases {
         // A rollback changes at least as much as an edit.
         let cause = request.map_or(Cause::Rollback, Cause::Deployment);
         let status = Status::begin(last.as_ref(), &new.spec.template, &cause, &objects);
-        let next = status
-            .map_err(|why| why.to_string())?
-            .objects_at(&Stage::Complete.into(), &objects);
+        let status = status.map_err(|why| why.to_string())?;
+        self.check_addresses(namespace, &status.target, &objects)?;
+        let next = status.objects_at(&Stage::Complete.into(), &objects);
         let writes = objects.writes_to(&next).map_err(|why| why.to_string())?;
         needs.extend(
             writes
@@ -204,7 +251,7 @@ fn of_events(new: Option<&String>, old: Option<&String>) -> std::result::Result<
 }
 
 /// Tells the author of a rollback that authentication stays.
-pub fn release_warning(new: &dyn AnyObject, old: &dyn AnyObject) -> Option<String> {
+pub fn release_warning(table: &Table, new: &dyn AnyObject, old: &dyn AnyObject) -> Option<String> {
     let [new, old] = [new, old].map(|one| one.as_any().downcast_ref::<Deployment>());
     let (meta, template) = (&new?.metadata, &new?.spec.template);
     if of_template(new, RELEASE) == of_template(old, RELEASE)
@@ -213,8 +260,12 @@ pub fn release_warning(new: &dyn AnyObject, old: &dyn AnyObject) -> Option<Strin
         return None;
     }
     let status = Status::of(meta)?;
-    let was_private = status.target.authenticates()
-        || matches!(Exposure::of(&old?.spec.template), Ok(Some(one)) if one.authenticates());
-    let name = application(meta).filter(|_| was_private && !status.is_private(template));
-    name.map(Status::kept_message)
+    let ingresses =
+        Lookup::<Ingress>::new(table.find("networking.k8s.io", "v1", "ingresses")?.cache);
+    let name = application(meta)?;
+    let ingress = json!(*ingresses.get_in(meta.namespace.as_deref()?, name)?);
+    let is_private = Objects::new(name, json!(null), ingress)
+        .exposure()
+        .authenticates();
+    (is_private && !status.is_private(template)).then(|| Status::kept_message(name))
 }

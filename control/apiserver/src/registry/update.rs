@@ -236,7 +236,11 @@ impl Registry {
             warnings.extend(request.review_protections(self.table(), new.as_ref())?);
             warnings.extend(admission::ingress_warnings(self.table(), new.as_ref()));
             let namespace = new.meta().namespace.as_deref();
-            warnings.extend(admission::release_warning(new.as_ref(), old.as_ref()));
+            warnings.extend(admission::release_warning(
+                self.table(),
+                new.as_ref(),
+                old.as_ref(),
+            ));
             warnings.extend(no_effect::warnings(
                 &resource.kind.names,
                 namespace,

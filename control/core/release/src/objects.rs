@@ -139,6 +139,10 @@ impl Objects {
         }
     }
 
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     pub fn node_port(&self) -> Option<u16> {
         port(&self.service["spec"]["ports"][0]["nodePort"])
     }

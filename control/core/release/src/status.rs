@@ -140,6 +140,10 @@ impl Status {
         // An application whose Ingress was deleted stays unreachable, and remembers its authentication.
         let is_withdrawn = target == live && live.port.is_some() && !live.is_reachable();
         target.keep_authentication(&kept);
+        // The exported manifests of an earlier release may have replaced the Ingress too.
+        if *cause == Cause::Rollback && declared.is_some() {
+            target.keep_authentication(&previous);
+        }
         if let Some(declared) = declared.as_ref().filter(|_| target.is_reachable()) {
             target.keep_authentication(declared);
         }
@@ -317,12 +321,18 @@ impl Status {
     /// Records that the objects are at a step.
     pub fn reach(&mut self, step: Step, objects: &Objects) {
         let last = self.objects_at(&Stage::Complete.into(), objects);
-        let port_may_return = step.stage == Stage::Started
-            && self
-                .previous
-                .as_ref()
-                .is_some_and(|one| one.port != self.target.port);
-        if !port_may_return && objects.writes_to(&last).is_ok_and(|all| all.is_empty()) {
+        let port = self.previous.as_ref().map(|one| one.port);
+        let is_provisional = match step.stage {
+            Stage::Complete => false,
+            // Exported manifests may still replace the Ingress.
+            _ if self.keeps_authentication => true,
+            // The port returns if the new pods fail.
+            Stage::Started => port.is_some_and(|port| port != self.target.port),
+            // Nodes refuse requests while a private pod of a deleted application terminates.
+            Stage::Replaced => port == Some(None) && self.target.port.is_some(),
+            _ => false,
+        };
+        if !is_provisional && objects.writes_to(&last).is_ok_and(|all| all.is_empty()) {
             (self.previous, self.step, self.resets) = (None, None, false);
         } else {
             self.previous.get_or_insert_with(|| self.target.clone());

@@ -134,6 +134,36 @@ fn edited_manifests_take_precedence_over_the_annotation() {
 }
 
 #[test]
+fn restoring_exported_manifests_keeps_authentication_in_any_order() {
+    for deployment_is_first in [true, false] {
+        let mut app = App::deployed(&private("a"));
+        if !deployment_is_first {
+            app.rewrite(&public("a"));
+        }
+        app.begin(Some(&public("a")), &Cause::Rollback);
+        app.rewrite(&public("a"));
+        assert_eq!(app.reach(Stage::Complete, &[]), private("a"));
+    }
+}
+
+#[test]
+fn a_new_application_waits_for_the_pods_of_a_deleted_one() {
+    let mut app = App::earlier(&Exposure::default());
+    app.status = Status::begin(
+        None,
+        &template(&json!(public("a"))),
+        &project(),
+        &app.objects,
+    )
+    .ok();
+    assert!(!app.reach(Stage::Waiting, &[]).is_reachable());
+    for (stage, is_settled) in [(Stage::Replaced, false), (Stage::Complete, true)] {
+        assert_eq!(app.reach(stage, &[]), public("a"));
+        assert_eq!(app.status.as_ref().unwrap().is_settled(), is_settled);
+    }
+}
+
+#[test]
 fn a_restart_does_not_restore_a_deleted_ingress() {
     let mut app = App::deployed(&private("a"));
     app.objects.ingress = Value::Null;

@@ -79,11 +79,15 @@ pub(super) fn check(facts: &Facts, pods: &Pods<'_>, usage: &Usage, out: &mut Vec
 }
 
 fn check_releases(facts: &Facts, out: &mut Vec<Problem>) {
-    let ingresses = facts.objects.ingresses.iter().map(|one| &one.metadata);
-    let open: HashSet<_> = ingresses
+    let ingresses = facts
+        .objects
+        .ingresses
+        .iter()
+        .chain(&facts.objects.routing.other_ingresses)
+        .map(|one| &one.metadata);
+    let restricted: HashSet<_> = ingresses
         .filter(|meta| {
-            !meta
-                .annotations
+            meta.annotations
                 .iter()
                 .flatten()
                 .any(|(key, value)| restricts(key, value))
@@ -108,9 +112,11 @@ fn check_releases(facts: &Facts, out: &mut Vec<Problem>) {
                 subject.arguments()
             );
             out.push(subject.problem(Failure, "ReleaseBlocked", why, &remedy));
-        } else if status.is_settled() && status.declares_authentication() && open.contains(&subject)
+        } else if status.is_settled()
+            && status.declares_authentication()
+            && !restricted.contains(&subject)
         {
-            let why = "its domains refuse every request, because its Ingress has lost the authentication of its release";
+            let why = "clients cannot reach it: its release requires authentication, and its Ingress has lost that or was deleted";
             out.push(subject.problem(
                 Failure,
                 "AuthenticationRemoved",
