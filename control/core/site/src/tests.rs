@@ -103,7 +103,7 @@ fn all_matching_headers_apply() {
         lines.sort();
         assert_eq!(lines.join("|"), expected, "{rules}");
     }
-    for lines in ["A: 1\n".repeat(201), "A: :splat\n".repeat(9)] {
+    for lines in ["A: 1\n/*\n".repeat(201), "A: :splat\n".repeat(9)] {
         let (headers, _) = Headers::parse(&format!("/*\n{lines}")).unwrap();
         assert_eq!(
             headers.apply(&url(&"/a".repeat(2000)), &mut HeaderMap::new()),
