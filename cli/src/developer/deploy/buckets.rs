@@ -33,16 +33,16 @@ pub(super) fn used_by(workload: &Value) -> BTreeSet<&str> {
     buckets.filter(|_| uses_buckets).collect()
 }
 
-/// Applies the scope to the workload, which is the last object.
+/// Applies the scope to the workload.
 pub(super) fn annotate(
-    objects: &mut [Value],
+    workload: &mut Value,
     plan: &Plan,
     scope: BucketScope,
 ) -> anyhow::Result<()> {
     let is_own = scope == BucketScope::Application;
-    let Some(workload) = objects.last_mut().filter(|_| plan.uses_buckets || is_own) else {
+    if !plan.uses_buckets && !is_own {
         return Ok(());
-    };
+    }
     workload["metadata"]["annotations"][SCOPE_ANNOTATION] = json!(scope.as_str());
     if is_own {
         let own = Vec::from_iter(plan.buckets.iter().map(|name| own_bucket(&plan.name, name)));

@@ -178,7 +178,7 @@ impl Release<'_> {
             RESTART_ON_CONFIG_CHANGE,
             restarts.then_some(true),
         );
-        buckets::annotate(std::slice::from_mut(&mut workload), plan, self.scope)?;
+        buckets::annotate(&mut workload, plan, self.scope)?;
         Ok(workload)
     }
 }

@@ -9,10 +9,10 @@ use anyhow::{Context, bail, ensure};
 use euston_builder::adapter;
 use euston_builder::project::{FILE, INDEX_PAGE, Project};
 use euston_images::internal::{FileLayer, FileRoles, READ_ONLY_MAX, SITE_DIRECTORY, SiteSettings};
-use euston_site::names::is_rules;
+use euston_site::names::{is_rules, uncompressed};
 
 use super::rules::{RuleKinds, Rules};
-use super::tree::{COMPRESSED, Entry, Lister, file_names, is_hidden};
+use super::tree::{Entry, Lister, file_names, is_hidden};
 
 /// Of files that are rarely meant for the public.
 const PRIVATE_ENDINGS: [&str; 5] = [".key", ".pem", ".db", ".sqlite", ".sqlite3"];
@@ -253,9 +253,8 @@ fn site_warnings(entries: &[Entry]) -> impl Iterator<Item = String> {
         private.map(|entry| format!("{:?} is published; move it if it is private", entry.path));
     let modified = |path: &Path| path.metadata().ok()?.modified().ok();
     let stale = entries.iter().find_map(|Entry { path, .. }| {
-        let original = COMPRESSED
-            .iter()
-            .find_map(|end| path.to_str()?.strip_suffix(end))?;
+        let name = path.to_str()?;
+        let original = Some(uncompressed(name)).filter(|original| *original != name)?;
         let lag = modified(Path::new(original))?
             .duration_since(modified(path)?)
             .ok()?;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use euston_builder::project::FILE;
+use euston_site::names::uncompressed;
 
 use crate::common::output;
 
@@ -15,8 +16,6 @@ const BYTES_MAX: u64 = 500 << 20;
 const ENTRIES_MAX: usize = 100_000;
 /// Nodes unpack 100 levels.
 const DEPTH_MAX: usize = 64;
-/// The suffixes of precompressed files.
-pub(super) const COMPRESSED: [&str; 3] = [".br", ".gz", ".zst"];
 /// Omitted entries that a warning names.
 const NAMED_MAX: usize = 5;
 
@@ -41,8 +40,7 @@ pub(super) struct Lister {
 /// Whether a name is left out of a user's directory.
 pub(super) fn is_hidden(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
-    let mut plain = COMPRESSED.iter().filter_map(|end| name.strip_suffix(end));
-    let plain = plain.next().unwrap_or(&name);
+    let plain = uncompressed(&name);
     (name.starts_with('.') && name != ".well-known") || plain == FILE || plain.ends_with(".env")
 }
 
