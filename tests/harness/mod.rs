@@ -4,6 +4,7 @@
 
 #![allow(dead_code, reason = "each program uses a part")]
 
+pub mod clock;
 pub mod cluster;
 pub mod events;
 pub mod installation;
