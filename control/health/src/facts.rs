@@ -14,6 +14,7 @@ pub(crate) const LOCAL_PATH: &str = "/euston/v1/status/local";
 pub(crate) struct Local {
     /// Tells it from a later server at the same address.
     pub(crate) id: u64,
+    pub(crate) clock: Clock,
     pub(crate) store: View,
     pub(crate) data_log: Option<View>,
     pub(crate) is_over_quota: bool,
@@ -27,6 +28,18 @@ pub(crate) struct Local {
     pub(crate) disk: Option<Disk>,
     pub(crate) certificates_expire: Option<Timestamp>,
     pub(crate) backups: Option<Backups>,
+}
+
+/// A machine's wall clock.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Clock {
+    pub(crate) wall: Option<Timestamp>,
+    /// A recent jump of a server's cluster time.
+    pub(crate) jump: Option<jiff::SignedDuration>,
+    /// From the cluster time of the server that received the report.
+    #[serde(skip)]
+    pub(crate) offset: Option<euston_clock::Offset>,
 }
 
 /// A Raft group as one member sees it.
@@ -157,6 +170,7 @@ pub(crate) struct Servers {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct NodeReport {
+    pub(crate) clock: Clock,
     pub(crate) workloads: Vec<Traffic>,
     /// The nodes whose databases it cannot reach.
     pub(crate) unreachable_owners: Vec<String>,

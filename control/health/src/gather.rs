@@ -13,7 +13,7 @@ use futures::{StreamExt, stream};
 use http::Method;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::facts::{Images, LOCAL_PATH, Local, Node, NodeReport, Response, Server, Servers};
+use crate::facts::{Clock, Images, LOCAL_PATH, Local, Node, NodeReport, Response, Server, Servers};
 use crate::local::{self, Sources};
 
 /// Added to [`Sources::read_timeout`] for a query.
@@ -27,6 +27,12 @@ const NODES_DEADLINE: Duration = Duration::from_secs(6);
 const BLOBS_AT_ONCE: usize = 8;
 /// For all blobs of a server of an earlier release.
 const BLOBS_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Sets the offset of a clock that was requested at `began`, and has just arrived.
+fn measure(clock: &mut Clock, began: Instant) {
+    let offset = |wall| euston_clock::Offset::measure(wall, euston_clock::now(), began.elapsed());
+    clock.offset = clock.wall.map(offset);
+}
 
 impl Sources {
     /// Returns once the server of this name is unreachable, and never for an agent.
@@ -52,11 +58,15 @@ impl Sources {
     async fn server(&self, member: raft_store::Member) -> Server {
         let (own, url) = (self.store.status(), member.client_urls.first().cloned());
         let limit = self.read_timeout() + RESPONSE_TIME;
+        let began = Instant::now();
         let response = match member.id == own.member_id {
             true => Response::Reported(Box::new(Box::pin(self.local()).await)),
             false => tokio::select! {
                 found = query::<Box<Local>>(&self.peers, Method::GET, url.clone(), LOCAL_PATH, limit) => match found {
-                    Ok(Some(local)) if local.id == member.id => Response::Reported(local),
+                    Ok(Some(mut local)) if local.id == member.id => {
+                        measure(&mut local.clock, began);
+                        Response::Reported(local)
+                    }
                     Ok(Some(_)) => Response::Failed("another server has its address".to_owned()),
                     Ok(None) => Response::Outdated(None),
                     Err(error) => Response::Failed(sentence(&error)),
@@ -179,11 +189,15 @@ impl Sources {
         let url = euston_heartbeat::agent_address(&node.object).map(|at| format!("https://{at}"));
         let limit = self.read_timeout() + RESPONSE_TIME;
         let get = |path| query(&self.peers, Method::GET, url.clone(), path, limit);
-        let report = get("/stats/health")
+        let began = Instant::now();
+        let report: Option<NodeReport> = get("/stats/health")
             .await
             .map_err(|error| sentence(&error))?;
         Ok(match report {
-            Some(report) => report,
+            Some(mut report) => {
+                measure(&mut report.clock, began);
+                report
+            }
             // An earlier release. It has responded, so a failure here is not the node's.
             None => get("/stats/traffic")
                 .await

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use raft_store::{Alarm, DiskSpace, Store};
 use tokio::time::timeout;
 
-use crate::facts::{Backups, Damage, Disk, Images, Local, Member, View};
+use crate::facts::{Backups, Clock, Damage, Disk, Images, Local, Member, View};
 use crate::report::Subject;
 
 /// The missing blobs, and the damaged databases, that a report names. It must stay under 1 MiB.
@@ -68,6 +68,11 @@ impl Sources {
         let data = self.data.health().unwrap_or_default();
         Local {
             id: self.store.status().member_id,
+            clock: Clock {
+                wall: Some(Timestamp::now()),
+                jump: euston_clock::recent_jump(),
+                offset: Some(euston_clock::reading().offset()),
+            },
             store,
             data_log,
             is_over_quota: self

@@ -13,7 +13,6 @@ use euston_backup::ScheduleStatus;
 use euston_management::{api_failure, failure};
 use futures::future::BoxFuture;
 use http::{Method, StatusCode};
-use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::task::spawn_blocking;
@@ -192,7 +191,7 @@ impl Health {
                 servers,
                 nodes: nodes?,
                 objects: objects?,
-                now: Timestamp::now(),
+                now: euston_clock::now(),
             };
             spawn_blocking(move || Arc::new(rules::survey(&facts, stop.as_deref())))
                 .await

@@ -306,6 +306,10 @@ impl Agent {
             is_successor,
         };
         tasks.spawn(heartbeat::beat::keep(heartbeats, feeds.clone()));
+        tasks.spawn(crate::clock::report_skew(
+            config.client.clone(),
+            feeds.clone(),
+        ));
         tasks.spawn(checkpoint::run(Arc::new(Checkpointer {
             config: config.clone(),
             queue: workers.checkpoint.clone(),

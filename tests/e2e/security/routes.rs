@@ -132,6 +132,7 @@ const SERVER: &[(&str, &str, Open)] = &[
     ("GET", "/euston/v1/servers", Node),
     ("GET", "/euston/v1/snapshot", Administrator),
     ("GET", "/euston/v1/status", Administrator),
+    ("GET", "/euston/v1/status/clock", Account),
     ("GET", "/euston/v1/status/local", Administrator),
     ("GET", "/euston/v1/status/servers", Administrator),
     ("GET", "/readyz/replication", Account),

@@ -3,6 +3,7 @@
 //! A failure is something that does not work, or redundancy that the cluster should have and has lost. All else is a warning.
 
 mod applications;
+mod clocks;
 mod dependencies;
 mod gateways;
 mod groups;
@@ -55,6 +56,7 @@ pub(crate) fn survey(facts: &Facts, stop: Option<&str>) -> Survey {
     let (mut problems, pods) = (Vec::new(), facts.objects.pods_by_workload());
     let usage = usage::Usage::new(&facts.objects, &pods);
     let mut cluster = servers::check(&facts.servers, &mut problems);
+    clocks::check(facts, &mut problems);
     machines::check(facts, &mut cluster, &mut problems);
     applications::check(facts, &pods, &usage, &mut problems);
     dependencies::check(facts, &mut problems);

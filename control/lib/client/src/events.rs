@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use ahash::HashMap;
 use futures::StreamExt;
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Event, ObjectReference};
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Client, Resource};
@@ -162,7 +161,7 @@ impl EventRecorder {
             type_: type_.as_str(),
             reason: reason.to_owned(),
             message,
-            at: Timestamp::now(),
+            at: euston_clock::now(),
         };
         let shared = &self.handle.0;
         shared.queue.lock().push(occurrence, type_);
@@ -288,7 +287,7 @@ mod tests {
                 type_: type_.as_str(),
                 reason: "Tested".to_owned(),
                 message: message.to_string(),
-                at: Timestamp::UNIX_EPOCH,
+                at: jiff::Timestamp::UNIX_EPOCH,
             };
             queue.push(occurrence, type_);
         };

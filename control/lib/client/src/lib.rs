@@ -7,6 +7,7 @@
 
 mod api;
 mod changes;
+mod clock;
 mod compat;
 mod connect;
 mod contact;
@@ -41,3 +42,9 @@ pub use queue::{Claim, RateLimit, WorkQueue};
 pub use queue_metrics::work_queue_metrics;
 pub use store::Delta;
 pub use workers::{Next, run_workers};
+
+/// For this workspace only.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::clock::clock_offset;
+}

@@ -11,6 +11,8 @@ use tokio::sync::watch;
 
 /// How often certificates are compared with the wall clock. Timers do not notice a suspend or a clock that was set.
 const CLOCK_CHECK: Duration = Duration::from_secs(5);
+/// A renewal is not postponed beyond this time before the expiry. Alerts begin a day later.
+const RENEWAL_MARGIN: Duration = Duration::from_secs(31 * 24 * 60 * 60);
 /// A CA that expires sooner is to be rotated.
 pub const CA_NOTICE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
@@ -93,6 +95,21 @@ impl Renewer {
         Ok(())
     }
 
+    /// Whether certificates are due only because the wall clock has jumped ahead. Other machines would reject new ones.
+    fn is_premature(&self) -> bool {
+        let (wall, now) = (SystemTime::now(), euston_clock::now());
+        let all = self.authority.certificates().into_iter();
+        let all = all.filter_map(|(_, pem)| Certificate::parse(&pem).ok());
+        let due = Vec::from_iter(all.filter(|one| one.is_due(wall)));
+        let can_wait = |one: &Certificate| {
+            let age = euston_clock::age(timestamp(one.not_before), now);
+            one.is_valid(wall)
+                && one.is_valid(wall + RENEWAL_MARGIN)
+                && !one.is_due(one.not_before + age)
+        };
+        !due.is_empty() && due.iter().all(can_wait)
+    }
+
     /// The expiry metric of all certificates of this process.
     pub(crate) fn metrics(&self) -> String {
         euston_tls::expiry_metrics(
@@ -125,7 +142,11 @@ fn run(renewer: &Weak<Renewer>) {
         let Some(renewer) = renewer.upgrade() else {
             return;
         };
-        let outcome = renewer.refresh(false).and_then(|()| renewer.check_ca());
+        let renewed = match renewer.is_premature() {
+            true => Ok(()),
+            false => renewer.refresh(false),
+        };
+        let outcome = renewed.and_then(|()| renewer.check_ca());
         let problem = outcome.err().map(|error| describe::sentence(&error));
         if let Some(problem) = problem.as_ref().filter(|_| problem != logged) {
             tracing::warn!("{problem}");

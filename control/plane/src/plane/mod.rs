@@ -1,5 +1,6 @@
 //! A control plane in this process: the API server on its port, and controllers and scheduler where the store leads.
 
+mod clock;
 mod data_log;
 mod defined_kinds;
 mod heartbeat;
@@ -93,6 +94,9 @@ impl Plane {
         let has_cloud = config.cloud.is_some();
         let ca_pem = config.pki.authority.ca_pem();
         let node_client = HttpsClient::new(ca_pem, Some(&config.pki.node_client))?;
+        let clock =
+            clock::ClockSync::start(config.store.clone(), node_client.clone(), config.data_dir);
+        parts.spawn("clock", Box::pin(clock).await.run(working.clone()));
         let front_proxy = FrontProxy {
             identity: config.pki.front_proxy.clone(),
             ca_pem: ca_pem.to_owned(),
@@ -165,6 +169,7 @@ impl Plane {
             peers: node_client,
         };
         api.add_metrics(move || renewer.metrics());
+        api.add_metrics(clock::metrics);
         api.add_metrics(euston_acme::metrics);
         api.add_metrics(euston_scheduler::metrics);
         api.add_metrics(euston_client::work_queue_metrics);
@@ -175,6 +180,7 @@ impl Plane {
             .merge(databases)
             .merge(volumes)
             .merge(health.routes())
+            .merge(clock::routes())
             .merge(certificates.routes())
             .merge(at_rest.routes())
             .merge(crate::acme::routes(config.issuer.is_some()))

@@ -37,6 +37,7 @@ pub(super) async fn report(
     let validity = certificates::current(&api.config).validity().ok();
     let expiry = validity.and_then(|(_, end)| Timestamp::try_from(end).ok());
     in_json(&json!({
+        "clock": {"wall": Timestamp::now()},
         "workloads": Value::from_iter(workloads), "disk": disk, "certificatesExpire": expiry,
         "unreachableOwners": api.databases.unreachable_owners(),
     }))

@@ -122,6 +122,11 @@ pub const ALLOWED: &[Rule] = &[
     ),
     ("euston-allocator", &[], "it runs below all other code"),
     ("euston-trust", &[], "every TLS client may use it"),
+    (
+        "euston-clock",
+        &["euston-platform"],
+        "every crate that dates or expires something may use it",
+    ),
     ("euston-retry", &[], "every crate that retries may use it"),
     ("euston-shares", &[], "every crate with a pool may use it"),
     (
@@ -548,6 +553,7 @@ pub const ALLOWED: &[Rule] = &[
 /// Workspace crates that need no entry in a row of [`ALLOWED`]. [`NEVER`] still applies.
 pub const SHARED: &[&str] = &[
     "euston-auto-traits",
+    "euston-clock",
     "euston-retry",
     "euston-shares",
     "test-support",
