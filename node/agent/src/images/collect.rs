@@ -73,10 +73,10 @@ fn plan(mut stored: Vec<(Stored, bool)>, disk: Disk, now: u64) -> (Vec<String>, 
     let on_disk = disk.total.saturating_sub(disk.free);
     let mut left = excess(taken, disk.budget).max(excess(on_disk, disk.total));
     stored.retain(|(stored, in_use)| {
-        // A clock that went back makes everything young for a while.
-        !in_use && now.saturating_sub(stored.used) >= AGE_MIN.as_secs()
+        // A time in the future is from a clock that has been corrected since.
+        !in_use && now.abs_diff(stored.used) >= AGE_MIN.as_secs()
     });
-    stored.sort_by_key(|(stored, _)| stored.used);
+    stored.sort_by_key(|(stored, _)| (stored.used <= now, stored.used));
     let mut gone = Vec::new();
     for (stored, _) in stored {
         if left == 0 {
@@ -308,5 +308,27 @@ mod tests {
             assert_eq!(gone.concat(), expect, "{disk:?}");
             assert_eq!(left, lacking * 100, "{disk:?}");
         }
+    }
+
+    #[test]
+    fn an_image_that_was_used_under_a_wrong_clock_is_still_collected() {
+        let stored = [1000, 9_000_000].map(|used| {
+            (
+                Stored {
+                    content: used.to_string(),
+                    bytes: 500,
+                    used,
+                    names: Vec::new(),
+                    ids: Vec::new(),
+                },
+                false,
+            )
+        });
+        let disk = Disk {
+            budget: 1000,
+            total: 0,
+            free: 0,
+        };
+        assert_eq!(plan(stored.into(), disk, 10_000).0, ["9000000"]);
     }
 }

@@ -6,12 +6,13 @@ use std::io::{self, BufReader, Seek};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::OpenError;
+use super::grace::Grace;
 use crate::{Algorithm, Digest, Hasher};
 
 /// Read-ahead from disk per download.
@@ -22,10 +23,9 @@ const VERIFIED_FOR: Duration = Duration::from_secs(30);
 const SMALL_BYTES_MAX: u64 = 4 << 20;
 
 /// The folder of blobs, one file each, named `ALGORITHM/HEX`.
-///
-/// A file's modification time is when it was last needed: see [`Blobs::touch`].
 pub(super) struct Blobs {
     dir: PathBuf,
+    grace: Arc<Grace>,
     /// The files that were intact recently. Also held while a file is examined and then removed, touched or
     /// replaced, so that a decision about one file is not applied to its successor.
     verified: Arc<Mutex<HashMap<Digest, (Stamp, Instant)>>>,
@@ -73,13 +73,14 @@ impl Stamp {
 }
 
 impl Blobs {
-    pub(super) fn open(dir: &Path) -> Result<Self, OpenError> {
+    pub(super) fn open(dir: &Path, grace: Duration) -> Result<Self, OpenError> {
         for algorithm in Algorithm::ALL {
             let dir = dir.join(algorithm.name());
             fs::create_dir_all(&dir).map_err(OpenError::at("create", &dir))?;
         }
         Ok(Self {
             dir: dir.to_path_buf(),
+            grace: Arc::new(Grace::new(grace)),
             verified: Arc::default(),
             hashing_large: Arc::default(),
             dropped: Arc::default(),
@@ -93,19 +94,14 @@ impl Blobs {
     /// Restarts the grace period of a blob without verifying it. Returns its size; `None` if it is not here.
     pub(super) async fn touch(&self, digest: &Digest) -> io::Result<Option<u64>> {
         let (digest, path, verified) = (*digest, self.path(digest), self.verified.clone());
+        let grace = self.grace.clone();
         blocking(move || {
-            let mut verified = verified.lock();
-            let Some(file) = present(File::open(path))? else {
-                return Ok(None);
-            };
-            let before = Stamp::of(&file.metadata()?);
-            file.set_modified(SystemTime::now())?;
-            if let Some((stamp, _)) = verified.get_mut(&digest)
-                && *stamp == before
-            {
-                *stamp = Stamp::of(&file.metadata()?);
+            let _order = verified.lock();
+            let found = present(fs::metadata(path))?;
+            if found.is_some() {
+                grace.restart(digest);
             }
-            Ok(Some(before.size))
+            Ok(found.map(|found| found.len()))
         })
         .await
     }
@@ -176,11 +172,12 @@ impl Blobs {
     pub(super) async fn adopt(&self, file: Scratch, digest: Digest) -> io::Result<()> {
         let dir = self.dir.join(digest.algorithm().name());
         let (path, verified) = (self.path(&digest), self.verified.clone());
+        let grace = self.grace.clone();
         blocking(move || {
             {
                 let mut verified = verified.lock();
-                let adopted = File::options().append(true).open(file.path())?;
-                adopted.set_modified(SystemTime::now())?;
+                let adopted = File::open(file.path())?;
+                grace.restart(digest);
                 fs::rename(file.path(), &path)?;
                 verified.insert(digest, (Stamp::of(&adopted.metadata()?), Instant::now()));
             }
@@ -206,14 +203,16 @@ impl Blobs {
         .await
     }
 
-    /// Removes the files that nothing refers to and that were last needed before `cutoff`, and returns those
+    /// Removes the files that nothing refers to and whose grace period was over at `began`, and returns those
     /// of the `referenced` that are missing. Removing is best effort: the next call tries again.
     pub(super) async fn tidy(
         &self,
         referenced: Arc<HashSet<Digest>>,
-        cutoff: SystemTime,
+        began: tokio::time::Instant,
     ) -> io::Result<Vec<Digest>> {
         let (dir, verified) = (self.dir.clone(), self.verified.clone());
+        let grace = self.grace.clone();
+        grace.forget_ended(began);
         blocking(move || {
             verified
                 .lock()
@@ -226,7 +225,9 @@ impl Blobs {
                     let digest = digest.filter(|digest| digest.algorithm() == algorithm);
                     if !digest.is_some_and(|digest| missing.remove(&digest)) {
                         let _order = verified.lock();
-                        remove_unused(&entry.path(), cutoff);
+                        if grace.is_over(digest, began) {
+                            remove_unused(&entry.path());
+                        }
                     }
                 }
             }
@@ -285,11 +286,8 @@ pub(super) fn hash(file: &File, algorithm: Algorithm) -> io::Result<Digest> {
     Ok(hasher.finish())
 }
 
-fn remove_unused(path: &Path, cutoff: SystemTime) {
-    let used = fs::metadata(path).and_then(|metadata| metadata.modified());
-    if used.is_ok_and(|used| used < cutoff)
-        && let Err(e) = fs::remove_file(path)
-    {
+fn remove_unused(path: &Path) {
+    if let Err(e) = fs::remove_file(path) {
         tracing::debug!(path = %path.display(), error = %e, "cannot remove an unused blob");
     }
 }

@@ -74,6 +74,11 @@ impl OciError {
         )
     }
 
+    pub(super) fn unsatisfiable(size: u64) -> Self {
+        let message = format!("the range is outside the blob's {size} bytes");
+        Self::new(StatusCode::RANGE_NOT_SATISFIABLE, "SIZE_INVALID", message)
+    }
+
     pub(super) fn bad_query(message: String) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "UNSUPPORTED", message)
     }

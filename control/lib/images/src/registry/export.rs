@@ -21,6 +21,11 @@ impl Registry {
         Ok(references.into_iter().collect())
     }
 
+    /// The names of the images that contain any of `blobs`, as of the last read of the index.
+    pub fn images_with(&self, blobs: &[Digest]) -> Vec<String> {
+        self.inner.index.images_with(blobs)
+    }
+
     /// Opens a verified blob and returns its size. One that is missing or damaged on this server is first copied from another.
     ///
     /// # Errors

@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use http::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, Method};
 use serde_json::json;
 
@@ -13,7 +13,7 @@ use super::copies::{Incoming, SearchLimit};
 use super::error::OciError;
 use super::protocol::{CONTENT_DIGEST, Query, next_page};
 use super::route::{self, Route};
-use super::{Registry, upload_api};
+use super::{Registry, range, upload_api};
 use crate::{Digest, Version};
 
 const API_VERSION: HeaderName = HeaderName::from_static("docker-distribution-api-version");
@@ -64,7 +64,8 @@ impl Registry {
             (&Method::GET, Route::Images { name }) => self.images(&name).await,
             (&Method::DELETE, Route::Unused { name }) => self.delete_unused(&name, &parts).await,
             (_, Route::Blob { digest, .. }) if read => {
-                self.get_blob(digest, parts.method == Method::HEAD).await
+                self.get_blob(digest, parts.method == Method::HEAD, headers)
+                    .await
             }
             (&Method::POST, Route::NewUpload { name }) => {
                 upload_api::begin(&self.inner.copies, &name, &query, body).await
@@ -110,9 +111,25 @@ impl Registry {
         self.content(digest, &entry.media_type, head).await
     }
 
-    async fn get_blob(&self, digest: Digest, head: bool) -> Result<Response, OciError> {
+    async fn get_blob(
+        &self,
+        digest: Digest,
+        head: bool,
+        headers: &HeaderMap,
+    ) -> Result<Response, OciError> {
+        let part = match range::requested(headers).filter(|_| !head) {
+            Some(range) => range::serve(&self.inner.copies, digest, &range).await?,
+            None => None,
+        };
         let head = head.then_some(SearchLimit::Majority);
-        self.content(digest, "application/octet-stream", head).await
+        let response = match part {
+            Some(part) => part,
+            None => {
+                self.content(digest, "application/octet-stream", head)
+                    .await?
+            }
+        };
+        Ok(([(ACCEPT_RANGES, "bytes")], response).into_response())
     }
 
     /// With `head`, only the size is looked for.

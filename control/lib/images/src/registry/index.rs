@@ -123,8 +123,8 @@ impl Index {
         Ok(all.collect())
     }
 
-    /// The images that contain any of `blobs`, for a message. Uses the index as it was last read, so it never waits.
-    pub(super) fn describe_images(&self, blobs: &[Digest]) -> String {
+    /// The images that contain any of `blobs`, in order. Uses the index as it was last read, so it never waits.
+    pub(super) fn images_with(&self, blobs: &[Digest]) -> Vec<String> {
         let known = self.lock().clone();
         let blobs: HashSet<Digest> = blobs.iter().copied().collect();
         let mut images: Vec<String> = (known.iter())
@@ -139,6 +139,12 @@ impl Index {
             .collect();
         images.sort();
         images.dedup();
+        images
+    }
+
+    /// The same for a message.
+    pub(super) fn describe_images(&self, blobs: &[Digest]) -> String {
+        let mut images = self.images_with(blobs);
         let rest = images.split_off(images.len().min(NAMED_MAX)).len();
         match (images.as_slice(), rest) {
             ([], _) => "a deleted image".to_owned(),

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::fs;
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use euston_retry::Backoff;
 use futures::StreamExt;
@@ -99,14 +99,11 @@ impl Maintenance {
     async fn round(&self, backlog: &mut Backlog) -> Result<Duration, String> {
         // Taken before the index is read: a blob touched after this may have a reference that the
         // read missed.
-        let began = SystemTime::now();
+        let began = Instant::now();
         let references = self.index.references().await;
         let references = Arc::new(references.map_err(|e| index_sentence(&e))?);
         self.copies.refer(Arc::clone(&references));
-        let cutoff = began
-            .checked_sub(self.copies.limits.grace)
-            .unwrap_or(SystemTime::UNIX_EPOCH);
-        let tidied = self.copies.blobs.tidy(references, cutoff).await;
+        let tidied = self.copies.blobs.tidy(references, began).await;
         let missing = tidied.map_err(|e| format!("the registry's disk: {e}"))?;
         let due = backlog.due(missing, Instant::now());
         let more = due.len() > COPIES_PER_ROUND;

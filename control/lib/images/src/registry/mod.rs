@@ -28,6 +28,7 @@ mod catalog;
 mod copies;
 mod error;
 mod export;
+mod grace;
 mod http;
 mod http_peers;
 mod image_api;
@@ -40,6 +41,7 @@ mod peers;
 mod protocol;
 mod prune;
 mod push_api;
+mod range;
 mod referrers_api;
 mod repository;
 mod route;
@@ -91,7 +93,7 @@ pub struct Limits {
     /// Manifests per repository; one more is refused until some are deleted. Default 10,000.
     pub manifests_max: usize,
     /// A blob that no manifest refers to may belong to a push in progress; it is kept for this long
-    /// after it was last needed. A manifest that was pushed by digest is not pruned for as long. Default 1 hour, far more than [`Limits::push_max`].
+    /// after it was last needed, and after the registry has opened. A manifest that was pushed by digest is not pruned for as long. Default 1 hour, far more than [`Limits::push_max`].
     pub grace: Duration,
     /// The timeout for another server's response, and for each chunk of a blob from it. Default 5
     /// s.
@@ -307,7 +309,7 @@ fn copies(
     limits: Limits,
     peers: Arc<dyn RegistryPeers>,
 ) -> Result<Arc<Copies>, OpenError> {
-    let blobs = Blobs::open(&dir.join("blobs"))?;
+    let blobs = Blobs::open(&dir.join("blobs"), limits.grace)?;
     let uploads = Uploads::open(&dir.join("uploads"), limits)?;
     Ok(Arc::new(Copies::new(blobs, uploads, limits, peers)))
 }

@@ -180,3 +180,68 @@ async fn a_push_does_not_count_a_copy_on_a_server_that_was_removed_meanwhile() {
     assert_eq!(pushed.status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(pushed.text().contains("1 of 2 servers"), "{pushed:?}");
 }
+
+#[tokio::test]
+async fn an_unknown_blob_stays_for_the_grace_period_whatever_its_date() {
+    let mut cluster = replicated(2, limits()).await;
+    cluster.kill(0);
+    let (now, month) = (
+        std::time::SystemTime::now(),
+        Duration::from_secs(30 * 86_400),
+    );
+    let files = [(b"a", now - month), (b"b", now + month)].map(|(content, date)| {
+        let path = cluster.blob(0, &Digest::of(content));
+        std::fs::File::create(&path)
+            .unwrap()
+            .set_modified(date)
+            .unwrap();
+        path
+    });
+    // A round repairs after it has collected.
+    let layer = cluster.blob(0, &Digest::of(LAYER));
+    std::fs::remove_file(&layer).unwrap();
+    cluster.revive(0).await;
+    until("a round has run", || layer.exists()).await;
+    assert!(files.iter().all(|file| file.exists()));
+    cluster.age().await;
+    cluster.catalog.nudge();
+    until("both are removed", || {
+        !files.iter().any(|file| file.exists())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_range_is_served_from_an_intact_copy() {
+    let (cluster, digest) = (replicated(2, limits()).await, Digest::of(LAYER));
+    std::fs::write(cluster.blob(0, &digest), DAMAGE[0]).unwrap();
+    for (range, status, content_range, part) in [
+        ("bytes=1-4", 206, Some("bytes 1-4/8"), Some(1..5)),
+        ("bytes=3-", 206, Some("bytes 3-7/8"), Some(3..8)),
+        ("bytes=7-99", 206, Some("bytes 7-7/8"), Some(7..8)),
+        ("bytes=-5", 206, Some("bytes 3-7/8"), Some(3..8)),
+        ("bytes=-99", 206, Some("bytes 0-7/8"), Some(0..8)),
+        ("bytes=8-", 416, Some("bytes */8"), None),
+        ("bytes=5-2", 416, Some("bytes */8"), None),
+        ("bytes=0-1,4-5", 200, None, Some(0..8)),
+        ("lines=1-2", 200, None, Some(0..8)),
+    ] {
+        let mut request = get(format!("/v2/app/blobs/{digest}"));
+        request
+            .headers_mut()
+            .insert("range", range.parse().unwrap());
+        let response = cluster.send(0, request).await;
+        let found = response
+            .headers
+            .get("content-range")
+            .map(|value| value.to_str().unwrap());
+        assert_eq!(
+            (response.status.as_u16(), found),
+            (status, content_range),
+            "{range}"
+        );
+        if let Some(part) = part {
+            assert_eq!(response.body.unwrap(), LAYER[part], "{range}");
+        }
+    }
+}

@@ -265,9 +265,7 @@ async fn what_is_deleted_goes_from_every_server_and_what_is_used_or_young_stays(
     let deleted = cluster.send(1, head("/v2/app/manifests/old")).await;
     let deleted = deleted.headers["docker-content-digest"].to_str().unwrap();
     let path = format!("/v2/app/manifests/{deleted}");
-    for index in 0..3 {
-        cluster.age(index);
-    }
+    cluster.age().await;
     // This client has asked for the blob, and may be about to push something with it.
     let layer = Digest::of(b"old");
     let blob = format!("/v2/app/blobs/{layer}");

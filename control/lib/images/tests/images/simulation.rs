@@ -74,7 +74,7 @@ impl Sim {
             0 if alive => self.cluster.kill(index),
             _ if !alive => self.cluster.revive(index).await,
             1 => self.rate.store(self.dice.below(8), Ordering::SeqCst),
-            2 => (0..self.cluster.servers.len()).for_each(|i| self.cluster.age(i)),
+            2 => self.cluster.age().await,
             3 => self.delete(index, &tag).await,
             4 | 5 => self.pull(index, &tag).await,
             6 => self.push_and_die(index, &tag).await,

@@ -255,7 +255,9 @@ impl CodeCache {
     fn prune(&self, keep: &Path, in_use: &dyn Fn(&str) -> bool) {
         let mut artifacts = self.artifacts();
         let mut total: u64 = artifacts.iter().map(|(_, bytes, _)| bytes).sum();
-        artifacts.sort_unstable();
+        // A time in the future is from a clock that has been corrected since, and so precedes the latest uses.
+        let now = SystemTime::now();
+        artifacts.sort_unstable_by_key(|(used, ..)| (*used <= now, *used));
         for (_, bytes, path) in artifacts {
             if total <= self.bytes_max {
                 return;

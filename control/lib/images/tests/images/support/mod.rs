@@ -321,19 +321,11 @@ impl Cluster {
         (0..self.servers.len()).filter(has).count()
     }
 
-    /// Makes all blobs of a server appear unused for a day.
-    pub fn age(&self, index: usize) {
-        let dir = self.servers[index].dir.join("blobs/sha256");
-        let long_ago = std::time::SystemTime::now() - Duration::from_secs(24 * 3600);
-        for entry in std::fs::read_dir(dir).unwrap() {
-            // It may be swept at this moment.
-            if let Ok(file) = std::fs::File::options()
-                .append(true)
-                .open(entry.unwrap().path())
-            {
-                file.set_modified(long_ago).unwrap();
-            }
-        }
+    /// Lets the grace period of all blobs pass.
+    pub async fn age(&self) {
+        tokio::time::pause();
+        tokio::time::advance(self.limits.grace + Duration::from_secs(1)).await;
+        tokio::time::resume();
     }
 
     pub fn set_net(
