@@ -177,7 +177,7 @@ impl Supervisor {
             Some(Failure::Stopped(StopCause::Removed | StopCause::LostLog { .. })) => {
                 // The server itself is probably being removed, and then keeps its files.
                 if stop.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
-                    self.set_aside().await?;
+                    self.give_up_copy().await?;
                 }
                 Ok(())
             }
@@ -192,11 +192,30 @@ impl Supervisor {
         blocking(move || Ok(directory.identity()?.filter(|_| directory.is_begun()))).await
     }
 
+    /// Makes room for a new copy from the other servers. Without any, this copy may be the last one, and stays.
+    async fn give_up_copy(&self) -> io::Result<()> {
+        let me = self.control.status().member_id;
+        if self.control.members().iter().all(|server| server.id == me) {
+            return Err(io::Error::other(format!(
+                "{} is not the copy that this server's store expects, and no other server has one. Put the right \
+                 directory there; or to continue with this one, stop the server and run `euston snapshot force-new`",
+                self.directory.path().display()
+            )));
+        }
+        self.set_aside().await
+    }
+
     async fn set_aside(&self) -> io::Result<()> {
         let directory = self.directory.clone();
-        let moved = blocking(move || directory.set_aside()).await?;
+        let moved = blocking(move || directory.set_aside()).await.map_err(|error| {
+        io::Error::other(format!(
+            "{} is no longer part of the cluster, and cannot be renamed ({error}); move its content elsewhere",
+            self.directory.path().display()
+        ))
+    })?;
         tracing::warn!(
-            "this server's copy of the data log is no longer part of the cluster; it was moved to {}, which you can delete",
+            "this server's copy of the data log is no longer part of the cluster; it was moved to {}. Keep it until \
+             you have checked that the cluster has all its databases",
             moved.display()
         );
         Ok(())
@@ -212,20 +231,24 @@ impl Supervisor {
             let roster = Roster::current(&self.control).await?;
             let (me, directory) = (roster.me, self.directory.clone());
             let seat = roster.seat(me.server);
-            if identity.is_none() && seat.stage() == Stage::Requested && seat.member_id != 0 {
+            let is_missing =
+                identity.is_none() && seat.stage() == Stage::Requested && seat.member_id != 0;
+            if is_missing {
                 self.report_damage(&format!(
-                    "{} is missing or incomplete",
+                    "{} is missing or incomplete (if it was only unmounted or moved, put it back)",
                     directory.path().display()
                 ));
             }
             match plan::next_step(&roster, identity.as_ref()) {
+                // The directory may come back.
+                Step::Wait if is_missing => drop(timeout(INTERVAL, changes.next()).await),
                 Step::Wait => drop(changes.next().await),
                 Step::SetStage(stage) => {
                     let txn = roster.set_seat(me.server, stage, seat.group_id, seat.member_id);
                     self.control.txn(txn).await?;
                 }
                 Step::Claim => self.claim(&roster).await?,
-                Step::SetAside => self.set_aside().await?,
+                Step::SetAside => self.give_up_copy().await?,
                 Step::Adopt => {
                     let name = identity.map(|identity| identity.name).unwrap_or_default();
                     let adopt = move || match directory.force_new().map_err(io::Error::other)? {

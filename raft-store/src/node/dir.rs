@@ -183,6 +183,8 @@ impl DataDir {
             LOG_DIR,
             SNAPSHOTS_DIR,
             stage::UNFINISHED,
+            // The directory may be the root of a file system.
+            "lost+found",
         ];
         let ours = ours.map(|name| path.join(name));
         let mut all = list(path)?;

@@ -4,9 +4,13 @@
 //! raft-engine would panic; from then on every sync fails, since what the disk holds is unknown. And space for a log
 //! file is not only reserved but filled with zeros: a sync of a reserved stretch has to write the file system's
 //! journal too, every time, while a sync over written zeros writes the data alone.
+//!
+//! A sync also fails if the file is no longer at its path. The kernel accepts writes to a deleted or unmounted file, but the
+//! next start would not find them.
 
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -79,9 +83,30 @@ pub(super) struct LogHandle {
     inner: Arc<InnerHandle>,
     /// It belongs to the queue of rewritten entries.
     is_rewrite: bool,
-    #[cfg(test)]
-    path: std::path::PathBuf,
+    path: PathBuf,
+    /// See [`file_id`].
+    id: Option<(u64, u64)>,
     health: Arc<DiskHealth>,
+}
+
+/// The device and inode of the file at `path`, if there is one.
+fn file_id(path: &Path) -> io::Result<Option<(u64, u64)>> {
+    match path.metadata() {
+        Ok(found) => Ok(Some((found.dev(), found.ino()))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+impl LogHandle {
+    fn check_in_place(&self) -> io::Result<()> {
+        match file_id(&self.path)? {
+            Some(id) if Some(id) == self.id => Ok(()),
+            _ => Err(io::Error::other(
+                "its files were deleted, moved or unmounted",
+            )),
+        }
+    }
 }
 
 impl LogFileSystem {
@@ -97,14 +122,14 @@ impl LogFileSystem {
         }
     }
 
-    fn wrap(&self, inner: InnerHandle, path: &Path) -> LogHandle {
-        LogHandle {
+    fn wrap(&self, inner: InnerHandle, path: &Path) -> io::Result<LogHandle> {
+        Ok(LogHandle {
             inner: Arc::new(inner),
             is_rewrite: path.extension() == Some(EXTENSIONS[1].as_ref()),
-            #[cfg(test)]
             path: path.to_owned(),
+            id: file_id(path)?,
             health: self.health.clone(),
-        }
+        })
     }
 }
 
@@ -117,12 +142,12 @@ impl FileSystem for LogFileSystem {
         let (path, reserve) = (path.as_ref(), &self.health.reserve);
         let inner = reserve.write(0, || Inner {}.create(path))?;
         reserve.write(0, || self.floor.created(path))?;
-        Ok(self.wrap(inner, path))
+        self.wrap(inner, path)
     }
 
     fn open<P: AsRef<Path>>(&self, path: P, permission: Permission) -> io::Result<LogHandle> {
         let inner = Inner {}.open(&path, permission)?;
-        Ok(self.wrap(inner, path.as_ref()))
+        self.wrap(inner, path.as_ref())
     }
 
     fn delete<P: AsRef<Path>>(&self, path: P) -> io::Result<()> {
@@ -159,7 +184,9 @@ impl Handle for LogHandle {
 
     fn sync(&self) -> io::Result<()> {
         let began = Instant::now();
-        self.health.note(Handle::sync(&*self.inner));
+        let synced = Handle::sync(&*self.inner);
+        self.health
+            .note(synced.and_then(|()| self.check_in_place()));
         self.health.metrics.sync(began.elapsed());
         #[cfg(test)]
         if let Some(recorder) = self.health.power_cut.get() {

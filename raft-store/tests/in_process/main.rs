@@ -4,6 +4,7 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+mod lost_directory;
 mod scrub;
 mod store;
 mod watch;

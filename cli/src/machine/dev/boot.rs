@@ -12,6 +12,7 @@ use euston_images::NoPeers;
 use euston_machine::data_dir::DataDir;
 use euston_machine::{kubeconfig, ports};
 use euston_plane::server::join_routes;
+use euston_plane::server::missing_store::{self, Intent};
 use euston_plane::{Parts, Pki, Plane};
 use euston_supervisor::sandbox_host;
 use kube::Client;
@@ -44,6 +45,7 @@ pub(crate) async fn start(args: &DevArgs) -> anyhow::Result<(Cluster, Parts)> {
     let api_options = args.api.options()?;
     let provider_keys = args.encryption.load()?;
     let place = DataDir::open(args.data_dir.as_deref(), "euston-dev-")?;
+    missing_store::check(place.path(), Intent::Develop)?;
     let place = place.lock_shared_with_user().await?;
     // Bind the port first: a conflict is the most likely failure, and the cheapest to detect.
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.api_port));

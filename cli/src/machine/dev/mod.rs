@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use euston_images::ImageClient;
 use euston_machine::machine;
+use euston_plane::server::missing_store;
 
 use crate::common::output::Format;
 use crate::common::signals::Signals;
@@ -54,6 +55,12 @@ pub(crate) async fn run(mut args: DevArgs, format: Format) -> anyhow::Result<()>
         outcome = Box::pin(serve(&cluster, &args, &manifests, started, format)) => outcome,
         failure = parts.failure() => Err(failure),
         () = signals.next() => Ok(()),
+    };
+    let outcome = match cluster.place.is_temporary() {
+        true => outcome,
+        false => missing_store::rescue(&cluster.plane.store)
+            .await
+            .and(outcome),
     };
     if format == Format::Text && outcome.is_ok() {
         output::text("\nStopping.\n")?;

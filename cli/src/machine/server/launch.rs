@@ -9,6 +9,7 @@ use euston_backup::Restore;
 use euston_machine::data_dir::DataDir;
 use euston_machine::machine;
 use euston_plane::encryption::ProviderKeys;
+use euston_plane::server::missing_store::{self, Intent};
 use euston_plane::server::{self, Config, Server};
 use euston_plane::{Parts, certificate};
 use euston_supervisor::Node;
@@ -17,7 +18,7 @@ use euston_tls::Authority;
 
 use super::args::ServerArgs;
 
-/// Checks the flags for backups, restores a backup if one is named, and checks that existing data has its CA.
+/// Checks the flags for backups, restores a backup if one is named, and checks that existing data has its store and CA.
 pub(crate) async fn prepare(args: &ServerArgs) -> anyhow::Result<()> {
     let name = args.name()?;
     let flags = &args.operations;
@@ -41,6 +42,11 @@ pub(crate) async fn prepare(args: &ServerArgs) -> anyhow::Result<()> {
         };
         restore.once().await?;
     }
+    let intent = match args.join.is_empty() {
+        true => Intent::Found,
+        false => Intent::Join,
+    };
+    missing_store::check(&args.data_dir, intent)?;
     certificate::check_ca(&name, &args.data_dir).await
 }
 

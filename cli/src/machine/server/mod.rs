@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use anyhow::bail;
 use euston_machine::machine;
+use euston_plane::server::missing_store;
 use euston_plane::server::retirement::marker::Retired;
 use euston_supervisor::reload::{Ending, Inheritance, Invocation, Service};
 
@@ -72,6 +73,9 @@ pub(crate) async fn run(
         failure = parts.failure() => Err(failure),
         () = signals.next() => Ok(Ending::Stop),
     };
+    let outcome = missing_store::rescue(&server.plane.store)
+        .await
+        .and(outcome);
     let grace = args.pods.shutdown_grace_period.unwrap_or_default();
     let stop = async {
         match &outcome {

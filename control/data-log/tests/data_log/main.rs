@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
+mod absence;
 mod calls;
 mod cluster;
 mod events;

@@ -150,6 +150,14 @@ pub trait Group: Send + Sync + 'static {
     /// The leader, as far as this member knows.
     fn leader(&self) -> Option<GroupId>;
 
+    /// Checks that a server whose encryption provider has the keys with these fingerprints can read the store.
+    ///
+    /// # Errors
+    /// [`GroupError::Refused`] if it cannot. By default, every server can.
+    async fn check_provider_keys(&self, _fingerprints: &[String]) -> Result<(), GroupError> {
+        Ok(())
+    }
+
     /// Adds a learner with a new ID.
     ///
     /// # Errors

@@ -18,6 +18,9 @@ pub(crate) const RECOVER_PATH: &str = "/euston/v1/recover";
 pub(crate) const JOIN_AGENT_PATH: &str = "/euston/v1/join/agent";
 /// [`ServerRequest`] to [`ServerResponse`].
 pub(crate) const JOIN_SERVER_PATH: &str = "/euston/v1/join/server";
+/// The query of that request, followed by the comma-separated fingerprints of the server's encryption provider keys. It is
+/// not in the body, where older servers reject unknown fields.
+pub(crate) const PROVIDER_KEYS: &str = "providerKeys=";
 /// [`RenewRequest`] to [`RenewResponse`].
 pub(crate) const RENEW_PATH: &str = "/euston/v1/renew";
 /// [`Addresses`]; requires a client certificate.

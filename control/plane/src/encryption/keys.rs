@@ -41,6 +41,17 @@ impl ProviderKeys {
         })
     }
 
+    /// Identifies the keys without revealing them.
+    pub(crate) fn fingerprints(&self) -> Vec<String> {
+        let keys = self
+            .keys
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        let ids = Encryption::new(move || keys.clone()).wrapping_keys();
+        ids.into_iter().map(|id| id.fingerprint).collect()
+    }
+
     /// Reads the file again if the flags ask for that. After an error, the previous keys stay in use.
     pub async fn reload(&self) -> anyhow::Result<()> {
         if let Some(path) = self.reloaded.clone() {

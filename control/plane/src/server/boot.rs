@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use euston_apiserver::routes::Routes;
 use euston_images::{HttpPeers, RegistryPeers};
-use euston_join::client::{JOIN_PATIENCE, ServerJoin, join_server};
+use euston_join::client::{JOIN_PATIENCE, ServerJoin, join_server_with_keys};
 use euston_machine::data_dir::DataDir;
 use euston_machine::{describe, machine, ports};
 use euston_supervisor::{Node, Supervisor};
@@ -261,7 +261,7 @@ async fn begin(
         dir: place.pki(),
         patience: JOIN_PATIENCE,
     };
-    let joined = join_server(&join).await?;
+    let joined = join_server_with_keys(&join, &config.provider_keys.fingerprints()).await?;
     if joined.members.len() > SERVERS_MAX {
         tracing::warn!(
             "the cluster now has {} servers, and is designed for at most {SERVERS_MAX}: each one slows writes down; \

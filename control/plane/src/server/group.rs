@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use euston_apiserver::encryption::Encryption;
 use euston_join::{Alarm, AlarmList, Group, GroupError, GroupId, Member, MemberList, MemberStatus};
 use raft_store::{DiskSpace, Error, Store};
 use tokio::time::{sleep, timeout};
@@ -127,6 +128,21 @@ impl Group for StoreGroup {
 
     fn leader(&self) -> Option<GroupId> {
         self.store.status().leader.map(GroupId)
+    }
+
+    async fn check_provider_keys(&self, fingerprints: &[String]) -> Result<(), GroupError> {
+        let status = Box::pin(Encryption::default().status(&self.store)).await;
+        let status = status.map_err(|error| GroupError::Unavailable(error.to_string()))?;
+        // A key without a name is the CA's, which the server receives.
+        match status.wrapped_by.filter(|key| key.name.is_some()) {
+            Some(key) if !fingerprints.contains(&key.fingerprint) => {
+                Err(GroupError::Refused(format!(
+                    "its Secrets are encrypted with {key}, which the new server does not have: give \
+                     --encryption-provider-config a file that lists that key"
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn add_learner(&self, peer_url: &str) -> Result<Member, GroupError> {

@@ -32,6 +32,7 @@ static PEER_RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
 pub(crate) struct Member {
     pub(crate) store: Store,
     network: PeerNetwork,
+    listen: SocketAddr,
 }
 
 impl Member {
@@ -74,7 +75,11 @@ impl Member {
             .await
             .with_context(|| format!("cannot open the store in {}", dir.display()))?;
         network.serve(store.inbox())?;
-        Ok(Self { store, network })
+        Ok(Self {
+            store,
+            network,
+            listen,
+        })
     }
 
     /// The peer port, for the data log.
@@ -96,16 +101,8 @@ impl Member {
                 }
                 cause = store.stopped() => return Err(cause).context("the store has stopped"),
             }
-            let others: Vec<String> = store
-                .members()
-                .iter()
-                .filter(|member| member.id != store.status().member_id)
-                .map(|member| format!("{} ({})", member.name, member.peer_urls.join(", ")))
-                .collect();
-            tracing::warn!(
-                "waiting for quorum; the other servers are {}",
-                others.join(", ")
-            );
+            let me = store.status().member_id;
+            tracing::warn!("{}", waiting_for(&store.members(), me, self.listen));
         }
     }
 
@@ -119,6 +116,25 @@ impl Member {
     pub(crate) async fn stop(self) {
         self.network.shutdown().await;
     }
+}
+
+/// Why the member `me` has no leader. One that is joining knows no members until the leader has reached it.
+fn waiting_for(members: &[raft_store::Member], me: u64, listen: SocketAddr) -> String {
+    let port = listen.port();
+    if members.is_empty() {
+        return format!(
+            "waiting for quorum: this server was admitted, but no other server has reached it at {listen}. Check \
+             --address, and that firewalls allow TCP port {port} between the servers in both directions. To undo the \
+             join, run `euston member remove {}`",
+            euston_join::GroupId(me)
+        );
+    }
+    let others = members.iter().filter(|member| member.id != me);
+    let others = others.map(|member| format!("{} ({})", member.name, member.peer_urls.join(", ")));
+    format!(
+        "waiting for quorum; the other servers are {}. If they run, check that they can reach {listen}",
+        Vec::from_iter(others).join(", ")
+    )
 }
 
 /// Admits only servers to Raft. The check is needed because the same CA signs node certificates.
@@ -195,4 +211,24 @@ async fn try_settle(
         store.member_promote(id).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_joining_server_that_is_not_reached_names_its_port() {
+        let listen = "10.0.0.2:2380".parse().unwrap();
+        let text = waiting_for(&[], 2, listen);
+        assert!(
+            text.contains("no other server has reached it at 10.0.0.2:2380"),
+            "{text}"
+        );
+        let other = raft_store::Member {
+            name: "s1".to_owned(),
+            ..Default::default()
+        };
+        assert!(waiting_for(&[other], 2, listen).contains("servers are s1"));
+    }
 }

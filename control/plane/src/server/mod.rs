@@ -7,6 +7,7 @@ mod config;
 mod duplicate;
 mod group;
 mod member;
+pub mod missing_store;
 mod node;
 mod operations;
 mod readiness;

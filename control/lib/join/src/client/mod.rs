@@ -20,7 +20,7 @@ pub use members::{
     remove_member, replace_member,
 };
 pub use renewal::{Renewal, keep_current, keep_joined};
-pub use server::{JoinedServer, ServerJoin, join_server};
+pub use server::{JoinedServer, ServerJoin, join_server, join_server_with_keys};
 
 /// Why a machine did not join.
 #[derive(Debug, thiserror::Error)]

@@ -13,7 +13,7 @@ use super::contact::{ask, learn_ca};
 use super::stored::same_cluster;
 use crate::group::{GroupId, Member};
 use crate::token::{JoinToken, Role};
-use crate::wire::{JOIN_SERVER_PATH, ServerRequest, ServerResponse};
+use crate::wire::{JOIN_SERVER_PATH, PROVIDER_KEYS, ServerRequest, ServerResponse};
 
 /// A server that wants to be a member of a group.
 #[derive(Clone, Debug)]
@@ -65,6 +65,25 @@ struct StoredMembership {
 /// # Errors
 /// See [`JoinError`].
 pub async fn join_server(join: &ServerJoin) -> Result<JoinedServer, JoinError> {
+    join_at(join, JOIN_SERVER_PATH).await
+}
+
+/// As [`join_server`], for a server whose encryption provider has the keys with these hexadecimal fingerprints.
+///
+/// # Errors
+/// Also if the cluster needs another key. The server has then not become a member.
+pub async fn join_server_with_keys(
+    join: &ServerJoin,
+    fingerprints: &[String],
+) -> Result<JoinedServer, JoinError> {
+    let path = format!(
+        "{JOIN_SERVER_PATH}?{PROVIDER_KEYS}{}",
+        fingerprints.join(",")
+    );
+    join_at(join, &path).await
+}
+
+async fn join_at(join: &ServerJoin, path: &str) -> Result<JoinedServer, JoinError> {
     if let Some(place) = load(join)? {
         if !Authority::exists(&join.dir) {
             return Err(JoinError::OtherData {
@@ -111,7 +130,7 @@ pub async fn join_server(join: &ServerJoin) -> Result<JoinedServer, JoinError> {
         name: join.name.clone(),
         peer_url: join.peer_url.clone(),
     };
-    let answer: ServerResponse = ask(&client, JOIN_SERVER_PATH, &request, join.patience).await?;
+    let answer: ServerResponse = ask(&client, path, &request, join.patience).await?;
     if answer.ca != ca_pem {
         return Err(JoinError::Answer(
             "the server's CA certificate changed during the join".to_owned(),

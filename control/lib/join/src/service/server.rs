@@ -11,12 +11,13 @@ use crate::group::{GroupError, GroupId};
 use crate::plan::{self, MemberState};
 use crate::refusal::{Refusal, Result};
 use crate::token::Role;
-use crate::wire::{ServerRequest, ServerResponse};
+use crate::wire::{PROVIDER_KEYS, ServerRequest, ServerResponse};
 
 pub(super) async fn join(State(inner): State<Arc<Inner>>, request: Request) -> Result<Response> {
     let from = from(&request);
+    let keys = provider_keys(&request);
     let asked: ServerRequest = read(request).await?;
-    let admitted = admit(&inner, &asked).await;
+    let admitted = admit(&inner, &asked, keys.as_deref()).await;
     match &admitted {
         Ok(admitted) => {
             let (server, url, id) = (&asked.name, &asked.peer_url, admitted.member_id);
@@ -30,7 +31,18 @@ pub(super) async fn join(State(inner): State<Arc<Inner>>, request: Request) -> R
     Ok(respond_to(asked.name, admitted.map(Json)))
 }
 
-async fn admit(inner: &Inner, asked: &ServerRequest) -> Result<ServerResponse> {
+/// `None` if the server is of a release that does not send them.
+fn provider_keys(request: &Request) -> Option<Vec<String>> {
+    let mut parameters = request.uri().query()?.split('&');
+    let list = parameters.find_map(|one| one.strip_prefix(PROVIDER_KEYS))?;
+    Some(list.split_terminator(',').map(str::to_owned).collect())
+}
+
+async fn admit(
+    inner: &Inner,
+    asked: &ServerRequest,
+    keys: Option<&[String]>,
+) -> Result<ServerResponse> {
     let (role, token) = inner.check_token(&asked.token, &asked.name).await?;
     if role != Role::Server {
         return Err(Refusal::forbidden(format!(
@@ -43,6 +55,9 @@ async fn admit(inner: &Inner, asked: &ServerRequest) -> Result<ServerResponse> {
         ));
     }
     let peer_url = plan::peer_url(&asked.peer_url)?;
+    if let Some(keys) = keys {
+        inner.group.check_provider_keys(keys).await?;
+    }
     let member_id = take_place(inner, &asked.name, &peer_url).await?;
     tracing::info!(server = %asked.name, %token, "a token was used");
     Ok(ServerResponse {
