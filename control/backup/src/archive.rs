@@ -9,6 +9,7 @@
 //! data/damaged              the data in it that could not be repaired, if any: `NAMESPACE/NAME` or `events` on each line
 //! images/blobs/sha256/HEX   the registry's content
 //! images/blobs/sha512/A/B   the same, with the digest in halves, since a name has at most 100 bytes. Since format 2
+//! images/lost.json          the blobs that could not be read and their images, if any. Since format 3
 //! volumes/N/...             each claim's files; see `volume_entries`. Since format 2
 //! checksum                  the SHA-256 of all bytes before its content; last
 //! ```
@@ -28,8 +29,8 @@ use crate::files::create;
 use crate::volume_entries;
 use crate::volume_entries::{Destination, Volume};
 
-/// The newest format. An archive without volumes, databases and sha512 blobs is written in format 1, which older versions read.
-pub(crate) const FORMAT: u32 = 2;
+/// The newest format. An archive is written in the oldest one that can hold it, so that older versions read it.
+pub(crate) const FORMAT: u32 = 3;
 pub(crate) const TOKENS: [&str; 2] = ["server", "agent"];
 const BLOBS: &str = "images/blobs";
 /// The file in which the pieces of the snapshot are joined.
@@ -37,6 +38,7 @@ pub(crate) const SNAPSHOT: &str = "snapshot.db";
 /// The same for the data log.
 pub const DATA_SNAPSHOT: &str = "data-log.db";
 pub(crate) const DAMAGED: &str = "data/damaged";
+pub(crate) const LOST: &str = "images/lost.json";
 const DAMAGED_BYTES_MAX: u64 = 16 << 20;
 const MANIFEST: &str = "backup.json";
 const MANIFEST_BYTES_MAX: u64 = 64 << 10;
@@ -72,16 +74,47 @@ pub struct Contents {
     pub volumes: Vec<Volume>,
     /// The databases that are restored as damaged, as `NAMESPACE/NAME`; `events` for backlogs of Triggers.
     pub damaged_databases: Vec<String>,
+    #[serde(flatten)]
+    pub lost: Lost,
     pub encrypted: bool,
 }
 
+/// The part of the registry of which no running server had an intact copy.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Lost {
+    #[serde(rename = "lostBlobs")]
+    pub blobs: Vec<Digest>,
+    #[serde(rename = "lostImages")]
+    pub images: Vec<String>,
+}
+
+impl Lost {
+    /// A clause that names the first few images; `None` if nothing is lost.
+    pub(crate) fn describe(&self) -> Option<String> {
+        const NAMED_MAX: usize = 10;
+        let names = match self.images.split_at(self.images.len().min(NAMED_MAX)) {
+            ([], _) => return None,
+            (named, []) => named.join(", "),
+            (named, rest) => format!("{} and {} more", named.join(", "), rest.len()),
+        };
+        Some(format!(
+            "no running server had an intact copy of these images: {names} (push them again, or delete them)"
+        ))
+    }
+}
+
 impl Contents {
-    /// Fails if the backup lacks an intact copy of some replicated data.
+    /// Fails if the backup lacks an intact copy of some replicated data or of an image.
     pub fn check_intact(&self) -> anyhow::Result<()> {
+        let damaged = self.damaged_databases.join(", ");
+        let damaged = (!damaged.is_empty())
+            .then(|| format!("the server could not repair this damaged data: {damaged}"));
+        let causes = Vec::from_iter(damaged.into_iter().chain(self.lost.describe()));
         ensure!(
-            self.damaged_databases.is_empty(),
-            "the backup is incomplete, because the server could not repair this damaged data: {}. Everything else is saved and can be restored",
-            self.damaged_databases.join(", ")
+            causes.is_empty(),
+            "the backup is incomplete, because {}. Everything else is saved and can be restored",
+            causes.join(", and ")
         );
         Ok(())
     }
@@ -239,7 +272,7 @@ fn parse_blob(name: &str) -> Option<Digest> {
 
 /// Whether a file with these first 100 bytes is a backup.
 pub fn is_archive(start: &[u8]) -> bool {
-    start.starts_with(encryption::MAGIC)
+    encryption::is_encrypted(start)
         || start.split(|byte| *byte == 0).next() == Some(MANIFEST.as_bytes())
 }
 
@@ -281,7 +314,7 @@ pub(crate) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
         _ => None,
     };
     let (mut pieces, mut data_pieces, mut blobs, mut ca_files) = (0, 0, 0, 0);
-    let mut damaged = Vec::new();
+    let (mut damaged, mut lost) = (Vec::new(), Lost::default());
     loop {
         let entry = entries.next().context(TRUNCATED)?;
         let mut entry = entry.context("the archive is damaged or truncated")?;
@@ -290,6 +323,11 @@ pub(crate) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
             break;
         }
         if manifest.format >= 2 && volumes.read(&name, &mut entry)? {
+            continue;
+        }
+        if manifest.format >= 3 && name == LOST {
+            lost = serde_json::from_reader(io::BufReader::new(entry.take(DAMAGED_BYTES_MAX)))
+                .with_context(|| format!("the archive is damaged or truncated in {LOST}"))?;
             continue;
         }
         if manifest.databases && name == DAMAGED && damaged.is_empty() {
@@ -364,6 +402,7 @@ pub(crate) fn read(input: impl Read, extract: Extract<'_>) -> anyhow::Result<Con
         bytes,
         volumes: volumes.finish()?,
         encrypted: false,
+        lost,
         damaged_databases: String::from_utf8_lossy(&damaged)
             .lines()
             .map(str::to_owned)
@@ -508,7 +547,7 @@ mod tests {
         };
         check(
             &Manifest {
-                format: 3,
+                format: 4,
                 ..manifest()
             },
             &[],

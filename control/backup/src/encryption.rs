@@ -1,18 +1,26 @@
 //! Archives in the age format, <https://age-encryption.org/v1>.
 
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, Read, Write};
 use std::path::Path;
 use std::str::FromStr;
 use std::sync::{Arc, mpsc};
 
+use age::armor::ArmoredReader;
 use age::stream::StreamWriter;
 use age::{DecryptError, Decryptor, IdentityFile};
 use anyhow::{Context, bail, ensure};
 use euston_machine::text_file;
 
-pub(crate) const MAGIC: &[u8] = b"age-encryption.org/";
+const MAGIC: &[u8] = b"age-encryption.org/";
+/// The start of the output of `age --armor`.
+const ARMOR: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
 /// The end of an encrypted archive's generated name.
 pub(crate) const SUFFIX: &str = ".age";
+
+/// Whether a file that starts with these bytes is in the age format.
+pub(crate) fn is_encrypted(start: &[u8]) -> bool {
+    start.starts_with(MAGIC) || start.starts_with(ARMOR)
+}
 
 /// A public key.
 #[derive(Clone)]
@@ -115,9 +123,9 @@ impl Identities {
         let mut start = Vec::new();
         input
             .by_ref()
-            .take(MAGIC.len() as u64)
+            .take(ARMOR.len() as u64)
             .read_to_end(&mut start)?;
-        let is_encrypted = start == MAGIC;
+        let is_encrypted = is_encrypted(&start);
         let input: Box<dyn Read> = Box::new(io::Cursor::new(start).chain(input));
         if !is_encrypted {
             return Ok((input, false));
@@ -127,7 +135,8 @@ impl Identities {
             "it is encrypted; give the file with its private key as --age-identity"
         );
         let keys = self.0.iter().map(|key| &**key as &dyn age::Identity);
-        match Decryptor::new_buffered(BufReader::new(input)).and_then(|header| header.decrypt(keys))
+        match Decryptor::new_buffered(ArmoredReader::new(input))
+            .and_then(|header| header.decrypt(keys))
         {
             Ok(plain) => Ok((Box::new(plain), true)),
             Err(DecryptError::NoMatchingKeys) => {

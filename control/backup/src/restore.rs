@@ -36,6 +36,9 @@ const ENTRIES: [&str; 7] = [
     "store",
 ];
 
+/// What a server writes when it starts, and no archive has.
+const STARTED: [&str; 3] = ["kubeconfig", "pki/apiserver.crt", "images/uploads"];
+
 pub struct Restore<'a> {
     /// An archive, or a location whose newest archive is taken.
     pub source: &'a str,
@@ -89,12 +92,14 @@ impl Restore<'_> {
             .iter()
             .filter(|one| one.state != State::Saved);
         let damaged = contents.damaged_databases.iter();
+        let lost = contents.lost.describe();
         let lacks: String =
             others
                 .map(|one| format!(" The backup lacks the claim {one}."))
                 .chain(damaged.map(|one| {
                     format!(" The data of {one} is damaged; an older backup may have it.")
                 }))
+                .chain(lost.map(|why| format!(" When it was taken, {why}.")))
                 .collect();
         format!(
             "Nodes that do not reconnect within {} s of the server's start are deleted, and their pods start on other \
@@ -139,6 +144,14 @@ impl Restore<'_> {
         dir: &Path,
     ) -> anyhow::Result<(Contents, NewGroup)> {
         let was_interrupted = dir.join(Marker::FILE).exists() && !dir.join("store").exists();
+        if was_interrupted && STARTED.iter().any(|entry| dir.join(entry).exists()) {
+            bail!(
+                "there is no store in {}, but the data beside it has been in use since it was restored; nothing was \
+                 changed. Mount the store's disk or put it back. To restore again, move everything except `nodes` out \
+                 of the data directory",
+                dir.join("store").display()
+            );
+        }
         if !was_interrupted
             && let Some(found) = ENTRIES.iter().find(|entry| dir.join(entry).exists())
         {

@@ -11,6 +11,8 @@ const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 /// Precedes a database among what an archive lacks.
 pub(crate) const DATABASE: &str = "database:";
+/// The same for the digest of an image blob. An image's name would change when its tag moves.
+pub(crate) const BLOB: &str = "blob:";
 
 /// An archive with a generated name.
 #[derive(Clone, Debug)]
@@ -20,20 +22,28 @@ pub struct Listed {
     pub bytes: u64,
     /// `None` if it cannot be read.
     pub cluster: Option<String>,
-    /// The claims whose volumes it lacks, as `NAMESPACE/NAME`, and its damaged databases.
+    /// The claims whose volumes it lacks, as `NAMESPACE/NAME`, its damaged databases and its lost image blobs.
     pub(crate) missing: BTreeSet<String>,
 }
 
 impl Listed {
     pub fn missing_volumes(&self) -> Vec<&str> {
         let all = self.missing.iter().map(String::as_str);
-        all.filter(|name| !name.starts_with(DATABASE)).collect()
+        all.filter(|name| !name.starts_with(DATABASE) && !name.starts_with(BLOB))
+            .collect()
     }
 
     pub fn damaged_databases(&self) -> Vec<&str> {
         self.missing
             .iter()
             .filter_map(|name| name.strip_prefix(DATABASE))
+            .collect()
+    }
+
+    pub fn lost_blobs(&self) -> Vec<&str> {
+        self.missing
+            .iter()
+            .filter_map(|name| name.strip_prefix(BLOB))
             .collect()
     }
 
@@ -59,7 +69,7 @@ pub fn scheduled(mut all: Vec<Listed>, cluster: &str, now: Timestamp) -> Vec<Lis
     all
 }
 
-/// The archives beyond the newest `keep`, apart from the last one with each volume or database that all newer ones lack.
+/// The archives beyond the newest `keep`, apart from the last one with each volume, database or blob that all newer ones lack.
 pub(crate) fn expired(own: &[Listed], keep: usize) -> Vec<&Listed> {
     let newest = own.last().map(|one| one.missing.clone());
     let (mut lacking, mut expired) = (newest.unwrap_or_default(), Vec::new());

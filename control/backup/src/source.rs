@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::archive;
-use crate::archive::{Manifest, Writer};
+use crate::archive::{Lost, Manifest, Writer};
 use crate::location::CHUNK_BYTES;
 use crate::transfer::CHUNKS_AHEAD;
 use crate::volume_entries::Volume;
@@ -48,9 +48,7 @@ impl Source {
         // The index is read on both sides of the snapshot, to cover concurrent pushes and deletions.
         blobs.extend(self.images.retain_referenced().await?);
         // A failure after the response has begun could not state its cause.
-        for digest in &blobs {
-            self.images.open_blob(*digest).await?;
-        }
+        let lost = self.take_lost(&mut blobs).await;
         let volumes = match with_volumes {
             true => (self.volumes.list().await).context("cannot list the claims")?,
             false => Vec::new(),
@@ -62,10 +60,12 @@ impl Source {
         let data = (self.data.backup().await).context("cannot read the databases")?;
         let only_sha256 = (blobs.iter()).all(|blob| blob.algorithm() == Algorithm::Sha256);
         let manifest = Manifest {
-            format: if volumes.is_empty() && data.is_none() && only_sha256 {
+            format: if !lost.blobs.is_empty() {
+                archive::FORMAT
+            } else if volumes.is_empty() && data.is_none() && only_sha256 {
                 1
             } else {
-                archive::FORMAT
+                2
             },
             created,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -77,8 +77,9 @@ impl Source {
         let source = self.clone();
         tokio::task::spawn_blocking(move || {
             let out = BufWriter::with_capacity(CHUNK_BYTES, ChannelWriter(&sender));
-            let written = Writer::new(out, &manifest)
-                .and_then(|writer| source.write(writer, &ca, (snapshot, data), &blobs, volumes));
+            let written = Writer::new(out, &manifest).and_then(|writer| {
+                source.write(writer, &ca, (snapshot, data), (&blobs, &lost), volumes)
+            });
             if let Err(error) = written {
                 tracing::warn!(%error, "a backup was aborted");
                 // The reader may be gone.
@@ -86,6 +87,24 @@ impl Source {
             }
         });
         Ok(Box::pin(ReceiverStream::new(chunks)))
+    }
+
+    /// Copies `blobs` to this server, and removes those from the set that no running server has intact.
+    async fn take_lost(&self, blobs: &mut BTreeSet<Digest>) -> Lost {
+        let mut lost = Vec::new();
+        for digest in blobs.clone() {
+            if let Err(error) = self.images.open_blob(digest).await {
+                if lost.is_empty() {
+                    tracing::warn!(%error, "a backup will lack an image");
+                }
+                blobs.remove(&digest);
+                lost.push(digest);
+            }
+        }
+        Lost {
+            images: self.images.images_with(&lost),
+            blobs: lost,
+        }
     }
 
     pub fn cluster_id(&self) -> String {
@@ -97,7 +116,7 @@ impl Source {
         mut writer: Writer<impl Write>,
         ca: &[(&str, String)],
         (snapshot, data): (Backup, Option<Backup>),
-        blobs: &BTreeSet<Digest>,
+        (blobs, lost): (&BTreeSet<Digest>, &Lost),
         volumes: Vec<Volume>,
     ) -> io::Result<()> {
         for (name, text) in ca {
@@ -121,6 +140,9 @@ impl Source {
                 io::Result::Ok((file.into_std().await, size))
             })?;
             writer.add(&archive::blob(digest), size, file)?;
+        }
+        if !lost.blobs.is_empty() {
+            writer.add_bytes(archive::LOST, &serde_json::to_vec(lost)?)?;
         }
         self.volumes.write(&mut writer, volumes)?;
         writer.finish()

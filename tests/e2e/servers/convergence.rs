@@ -1,5 +1,6 @@
 //! After a recovery every machine follows the new cluster. The commands are those of docs/operations/recovery.md.
 
+mod absence;
 mod copies;
 mod full_store;
 mod newer;

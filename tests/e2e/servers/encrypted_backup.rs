@@ -83,6 +83,14 @@ async fn an_encrypted_backup_opens_with_age_and_returns_a_database_and_blobs() {
     };
     assert!(has_row("plain.tar") && !has_row("saved.tar.age"));
     ask("backup verify ~/again.age --age-identity ~/other");
+    shell(
+        "age -e --armor -i key -o armored plain.tar; sed 's/$/\\r/' armored > crlf; head -n 900 armored > cut",
+    );
+    for file in ["armored", "crlf"] {
+        ask(&format!("backup verify ~/{file} --age-identity ~/key"));
+    }
+    fails("backup verify ~/cut --age-identity ~/key", "cannot verify");
+    fails("backup verify ~/armored", "it is encrypted");
     fails("backup verify ~/backups", "it is encrypted");
     fails(
         "backup verify ~/backups --age-identity ~/other",

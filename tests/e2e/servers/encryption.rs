@@ -263,6 +263,26 @@ async fn a_provider_key_replaces_the_cas_once_every_server_has_it() {
     assert_eq!(site.ask("s1", &rotate)["wrappedBy"]["name"], "k2");
     assert_serves_recipe(&s2).await;
 
+    // A server without that key is refused before it is a member.
+    let (url, token, old) = (site.url(1), site.token("server"), site.data("old.yaml"));
+    write(&old, "aesgcm", &["k1"]);
+    let join = [
+        "--join",
+        &url,
+        "--token",
+        token.to_str().unwrap(),
+        flags[0][1],
+        old.to_str().unwrap(),
+    ];
+    for flags in [&join[..4], &join] {
+        assert_fails(
+            &refused_start(&site, 4, flags),
+            "refuses: its Secrets are encrypted with the provider key \"k2\"",
+        );
+    }
+    site.voters("s1", 2).await;
+    let _s4 = site.server(4, Some(1), &flags[0]);
+
     // A backup holds the CA, which no longer opens it.
     let (archive, data) = (site.data("backup.tar"), site.data("s3"));
     let (archive, data) = (archive.to_str().unwrap(), data.to_str().unwrap());

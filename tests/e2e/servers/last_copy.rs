@@ -8,7 +8,7 @@ use crate::harness::site::assert_fails;
 const NOTE: &str = "the only row";
 
 impl Site {
-    async fn eventually(&self, server: &str, args: &[&str]) {
+    pub(super) async fn eventually(&self, server: &str, args: &[&str]) {
         until(&args.join(" "), || async {
             let output = self.euston(server, args);
             let error = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -17,13 +17,13 @@ impl Site {
         .await;
     }
 
-    async fn create_notes(&self) {
+    pub(super) async fn create_notes(&self) {
         let sql = format!("CREATE TABLE IF NOT EXISTS notes AS SELECT '{NOTE}'");
         self.eventually("s1", &["db", "execute", "--create", "notes", &sql])
             .await;
     }
 
-    async fn has_notes(&self, server: &str) {
+    pub(super) async fn has_notes(&self, server: &str) {
         let file = self.data("notes.db");
         self.eventually(server, &["db", "export", "notes", file.to_str().unwrap()])
             .await;

@@ -187,7 +187,8 @@ async fn list(location: &Location, format: Format) -> anyhow::Result<()> {
                 json!({
                     "archive": path(one), "created": one.name.time, "bytes": one.bytes, "scheduled": one.name.origin != MANUAL,
                     "clusterId": one.cluster, "future": one.is_in_future(now), "missingVolumes": one.missing_volumes(),
-                    "damagedDatabases": one.damaged_databases(), "encrypted": one.name.is_encrypted,
+                    "damagedDatabases": one.damaged_databases(),
+                    "lostBlobs": one.lost_blobs(), "encrypted": one.name.is_encrypted,
                 })
             };
             output::json(&backups.iter().map(entry).collect::<Vec<_>>())
@@ -200,6 +201,7 @@ async fn list(location: &Location, format: Format) -> anyhow::Result<()> {
                 let missing = [
                     ("volumes missing", one.missing_volumes().len()),
                     ("databases damaged", one.damaged_databases().len()),
+                    ("image blobs lost", one.lost_blobs().len()),
                 ];
                 let missing = missing
                     .iter()
@@ -235,10 +237,12 @@ fn show(archive: &str, contents: &Contents, format: Format) -> anyhow::Result<()
             let all = contents.volumes.iter();
             let (saved, others): (Vec<_>, Vec<_>) = all.partition(|one| one.state == State::Saved);
             let damaged = contents.damaged_databases.iter();
+            let lost = contents.lost.images.iter();
             let lacks: String = others
                 .iter()
                 .map(|one| format!("  lacks     {one}\n"))
                 .chain(damaged.map(|one| format!("  damaged   {one}\n")))
+                .chain(lost.map(|one| format!("  lacks     the image {one}\n")))
                 .collect();
             output::text(&format!(
                 "{archive}: verified, {}, {}\n  created   {:.0} by Euston {}\n  cluster   {}\n  holds     all objects{}, the CA, {} image blobs, the files of {} of {} claims\n{lacks}",
@@ -277,6 +281,7 @@ async fn restore(request: &Restore<'_>, format: Format) -> anyhow::Result<()> {
             "revision": restored.group.revision,
             "volumes": restored.contents.volumes,
             "damagedDatabases": restored.contents.damaged_databases,
+            "lostImages": restored.contents.lost.images,
         })),
         Format::Text => output::text(&format!(
             "Restored {}, taken at {created:.0}.\n{}\n\n  euston server --name {} --data-dir {}\n",
