@@ -110,6 +110,11 @@ pub trait Catalog: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// Whether the database has an object. Without one its retention is unknown, so its history is not shortened.
+    fn has_object(&self, _name: &Name) -> bool {
+        true
+    }
+
     /// Describes a database that is being deleted.
     ///
     /// # Errors

@@ -10,6 +10,7 @@
 //! | `restored` | One database from a backup |
 //! | `service`, `transfer` | Calls from nodes and administration; export and import |
 //! | `supervisor`, `inbox`, `usage`, `events` | Runs this server's member of the group; the bytes of each namespace; the event dispatcher's records and files |
+//! | `clock` | Log time, and its relation to ages and dates |
 //! | `history` | Records history, reads past contents, and bounds both it and deleted databases |
 //! | `scrub`, `damage` | Checks and repairs in the background; what damaged files hold |
 //! | `log`, `space`, `metrics` | Runs decisions against the store; free disk space; metrics |
@@ -19,6 +20,7 @@
 
 mod blob_archive;
 mod catalog;
+mod clock;
 mod content;
 mod damage;
 mod decide;
@@ -55,3 +57,9 @@ pub use raft_store::{FileId, FileOp};
 pub use restored::export_restored;
 pub use service::{DeletedSummary, HistorySummary, Restored, Service, Summary};
 pub use supervisor::{Config, Supervisor};
+
+/// For this workspace only.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::service::time::{LogTime, log_time};
+}

@@ -10,8 +10,10 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::decide::Transaction;
 use crate::records;
 
-/// How long a call waits for an election.
+/// How long a call waits for an election, unless that is less than [`ELECTION_TIMEOUTS`].
 const LEADER_WAIT: Duration = Duration::from_secs(2);
+/// Covers the turns of several candidates.
+const ELECTION_TIMEOUTS: u32 = 3;
 /// Leaves time to respond within [`CALL_TIMEOUT`].
 const DECISION_TIMEOUT: Duration = CALL_TIMEOUT.saturating_sub(Duration::from_secs(1));
 /// How long a write waits for a change that has lost to an earlier one. That needs two and a half round trips.
@@ -29,8 +31,7 @@ pub(crate) async fn update<T>(
     store: &Store,
     decide: impl Fn(&mut Transaction) -> Result<T, Error>,
 ) -> Result<T, Error> {
-    let deadline = Instant::now() + DECISION_TIMEOUT;
-    wait_for_leader(store).await?;
+    let deadline = wait_for_leader(store).await?;
     let mut is_current = false;
     loop {
         let (result, changes) = evaluate(store, &decide);
@@ -94,8 +95,7 @@ pub(crate) fn read_local<T>(
 
 /// Waits until this member has applied every acknowledged change.
 pub(crate) async fn barrier(store: &Store) -> Result<(), Error> {
-    let deadline = Instant::now() + DECISION_TIMEOUT;
-    wait_for_leader(store).await?;
+    let deadline = wait_for_leader(store).await?;
     barrier_until(store, deadline).await
 }
 
@@ -112,13 +112,21 @@ async fn barrier_until(store: &Store, deadline: Instant) -> Result<(), Error> {
     }
 }
 
-async fn wait_for_leader(store: &Store) -> Result<(), Error> {
+/// Returns the deadline for the rest of the call.
+async fn wait_for_leader(store: &Store) -> Result<Instant, Error> {
+    let deadline = Instant::now() + DECISION_TIMEOUT;
     if store.leader().is_some() {
-        return Ok(());
+        return Ok(deadline);
     }
-    let mut leadership = store.leadership();
-    match timeout(LEADER_WAIT, leadership.wait_for(|now| now.leader.is_some())).await {
-        Ok(Ok(_)) => Ok(()),
+    let election = store.election_timeout();
+    let (limit, mut leadership) = (
+        LEADER_WAIT.max(election * ELECTION_TIMEOUTS),
+        store.leadership(),
+    );
+    match timeout(limit, leadership.wait_for(|now| now.leader.is_some())).await {
+        Ok(Ok(_)) => {
+            Ok(deadline.max(Instant::now() + DECISION_TIMEOUT.saturating_sub(LEADER_WAIT)))
+        }
         _ => Err(Error::Unavailable(NO_QUORUM.into())),
     }
 }

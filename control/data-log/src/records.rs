@@ -12,10 +12,12 @@
 //! w/NAMESPACE/NAME                         empty: a change has lost to a write, and further writes wait for it
 //! full/MEMBER                              empty: this member's disk is nearly full
 //! free/MEMBER                              Space: what this member's disk can still take
+//! clock                                    Clock
 //! e/writer                                 Writer
 //! e/r/NAME                                 a record of the event dispatcher, which defines it
 //! ```
 
+pub(crate) mod clock;
 pub(crate) mod history;
 
 use bytes::Bytes;
@@ -119,7 +121,7 @@ pub(crate) struct Journal {
 pub(crate) struct Grant {
     #[prost(string, tag = "1")]
     pub(crate) node: String,
-    /// Seconds since the Unix epoch, as all times here.
+    /// Seconds of log time, as the other timeouts here. Creation times are Unix seconds.
     #[prost(uint64, tag = "2")]
     pub(crate) until: u64,
 }

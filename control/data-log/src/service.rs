@@ -7,6 +7,7 @@ mod history;
 mod ownership;
 mod report;
 mod servers;
+pub(crate) mod time;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,6 +23,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::catalog::Catalog;
+use crate::clock::LogClock;
 use crate::damage::{Known, Subjects};
 use crate::decide::history::Recorder;
 use crate::decide::{self, Capacity, Transaction, blobs, removal, sqlite, uploads};
@@ -64,6 +66,7 @@ struct Inner {
     subjects_at_backup: std::sync::Mutex<Subjects>,
     shortened: Arc<Shortened>,
     recent: Recent,
+    clock: Arc<LogClock>,
 }
 
 /// A database as the log has it.
@@ -114,25 +117,29 @@ impl Service {
     /// The service of a supervisor's member.
     pub fn new(supervisor: &Supervisor, catalog: Arc<dyn Catalog>) -> Self {
         let (control, free_bytes) = (supervisor.control.clone(), supervisor.free_bytes.clone());
-        Self::of(
+        let service = Self::of(
             Some(control),
             supervisor.member.subscribe(),
             (supervisor.scrub.clone(), supervisor.shortened.clone()),
             free_bytes,
             catalog,
-        )
+        );
+        service.start_clock();
+        service
     }
 
     /// The service of a running store with files, without a control plane and without the removal of expired files.
     pub fn alone(store: Store, catalog: Arc<dyn Catalog>) -> Self {
         let (_, member) = watch::channel(Ok(store));
-        Self::of(
+        let service = Self::of(
             None,
             member,
             Default::default(),
             Arc::new(u64::MAX.into()),
             catalog,
-        )
+        );
+        service.0.clock.turn_off();
+        service
     }
 
     fn of(
@@ -153,6 +160,7 @@ impl Service {
             scrub,
             shortened,
             recent: Recent::default(),
+            clock: Arc::default(),
             subjects: std::sync::Mutex::default(),
             subjects_at_backup: std::sync::Mutex::default(),
         }))
@@ -393,7 +401,8 @@ impl Service {
             sqlite::commit(tx, name, call, journal_size, &capacity, recorder)
         };
         let reply = loop {
-            match recording::update(&store, name, retention, &mut saved, commit).await? {
+            let change = self.change(&store, retention).await?;
+            match recording::update(&store, name, change, &mut saved, commit).await? {
                 Some(reply) => break reply,
                 None => transfer::apply_journal(&store, name).await?,
             }
@@ -476,7 +485,8 @@ impl Service {
         };
         tracing::info!(database = %name, "deleting the content of a database");
         let (change, origin) = (
-            recording::change(self.retention(&store, name).await?),
+            self.change(&store, self.retention(&store, name).await?)
+                .await?,
             self.0.catalog.origin(name).await?,
         );
         if log::update(&store, |tx| {

@@ -190,7 +190,9 @@ pub(crate) async fn apply_journal(store: &Store, name: &Name) -> Result<(), Erro
             Err(_) if log::read_local(store, pending)? != Some((journal.clone(), size)) => continue,
             Err(error) => return Err(read_error(name)(error)),
         };
-        recording::update(store, name, None, &mut saved, |tx, recorder| {
+        // The commit is dated already.
+        let change = recording::change(None, 0);
+        recording::update(store, name, change, &mut saved, |tx, recorder| {
             sqlite::apply_journal(tx, name, &journal, &extents, end, recorder)
         })
         .await?;

@@ -13,6 +13,9 @@ use super::history::{self, OLD_SERVER};
 use super::session::{Session, target_flags};
 use crate::common::output::{self, Format};
 
+/// Clocks that differ by less count as equal.
+const SKEW_MAX: SignedDuration = SignedDuration::from_secs(5);
+
 #[derive(Args, Debug, Clone)]
 pub(super) struct RestoreArgs {
     /// The database, or APP for APP.default
@@ -26,6 +29,9 @@ pub(super) struct RestoreArgs {
     /// Do not ask for confirmation
     #[arg(short, long)]
     pub(super) yes: bool,
+    /// Restore even if a wrong clock makes the time uncertain
+    #[arg(long)]
+    allow_uncertain: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -82,6 +88,18 @@ fn warn_if_coarser(found: &Restored) {
     }
 }
 
+/// Describes a difference between this machine's clock around a request, and the servers' clocks during it.
+fn skew((sent, received): (Timestamp, Timestamp), servers: Timestamp) -> Option<String> {
+    let ahead = servers.duration_since(servers.max(sent).min(received));
+    let direction = if ahead.is_positive() {
+        "ahead of"
+    } else {
+        "behind"
+    };
+    let span = SignedDuration::from_secs(ahead.as_secs_f64().abs().round() as i64);
+    (span > SKEW_MAX).then(|| format!("the servers' clocks are {span:#} {direction} this machine's, so that time is uncertain by as much"))
+}
+
 fn confirm(name: &Name, time: Timestamp) -> anyhow::Result<()> {
     let is_confirmed = output::confirm(&format!("Take back all changes to {name} after {time}?"))?;
     let is_confirmed = is_confirmed.with_context(|| {
@@ -109,7 +127,6 @@ impl RestoreArgs {
             )
             .await?;
             let done: Restored = done.context(OLD_SERVER)?;
-            warn_if_coarser(&done);
             anyhow::Ok(done)
         };
         let (mut target, mut query) = (
@@ -122,12 +139,33 @@ impl RestoreArgs {
         if let Some(text) = &self.target {
             target = session.resolve(text).await?;
             query = format!("{query}&as={}", target.name());
-        } else if !self.yes {
-            let time = send(format!("{query}&dryRun=true")).await?.time;
-            confirm(name, time)?;
-            query = format!("to={time}");
+        }
+        let sent = Timestamp::now();
+        let found = send(format!("{query}&dryRun=true")).await?;
+        warn_if_coarser(&found);
+        let skew = found
+            .now
+            .and_then(|now| skew((sent, Timestamp::now()), now));
+        let doubts = Vec::from_iter(skew.into_iter().chain(found.uncertainty.clone()));
+        ensure!(
+            doubts.is_empty() || self.allow_uncertain || self.target.is_some(),
+            "{}. Nothing was changed; check a copy with --as, or add --allow-uncertain",
+            doubts.join("; ")
+        );
+        output::warnings(&doubts);
+        if self.target.is_none() {
+            if !self.yes {
+                confirm(name, found.time)?;
+            }
+            query = format!("to={}", found.requested);
+            if found.uncertainty.is_some() {
+                query += "&allowUncertain=true";
+            }
         }
         let (done, namespace, name) = (send(query).await?, name.namespace(), name.name());
+        if done.time < found.time {
+            warn_if_coarser(&done);
+        }
         if session.format == Format::Json {
             return output::json(&json!({
                 "namespace": namespace, "name": target.name(), "source": name, "time": done.time, "bytes": done.bytes, "undo": done.undo,

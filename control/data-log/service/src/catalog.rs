@@ -129,6 +129,13 @@ impl Catalog for ApiCatalog {
         Ok((!duration.is_zero()).then(|| Retention::new(duration, object.history_bytes(), limits)))
     }
 
+    fn has_object(&self, name: &Name) -> bool {
+        self.api
+            .cached(GROUP, DATABASES)
+            .get(name.namespace(), name.name())
+            .is_some()
+    }
+
     async fn origin(&self, name: &Name) -> Result<Origin, Error> {
         let settings = serde_json::to_vec(&self.object(name)?.settings()).unwrap_or_default();
         Ok(Origin::new(

@@ -2,7 +2,7 @@
 //!
 //! Objects are decoded from the server's watch cache in each pass. An informer would keep 1 KiB for every idle database.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use euston_apiserver::{ApiServer, CachedObjects};
 use euston_client::{Api, Informer, Selection, errors};
@@ -63,7 +63,7 @@ async fn maintain_histories(service: Service, api: ApiServer) {
         if inputs == settled && passed_at.elapsed() < HISTORY_IDLE_PAUSE {
             continue;
         }
-        match service.maintain_history(SystemTime::now()).await {
+        match service.maintain_history_by_age().await {
             Ok(found) => {
                 (count, settled, passed_at) =
                     (found.try_into().unwrap_or(u32::MAX), inputs, Instant::now())
@@ -252,7 +252,14 @@ async fn perform(
             .await
         }
         Step::Adopt(kind) => {
-            let object = Database::new(name, *kind);
+            let mut object = Database::new(name, *kind);
+            let histories = within_limit(service.histories(Some(name.namespace()))).await?;
+            if let Some(found) = histories.iter().find(|one| one.name == *name) {
+                let age = within_limit(service.now())
+                    .await?
+                    .duration_since(found.since);
+                plan::keep_history(&mut object, age.unwrap_or_default(), found.bytes);
+            }
             call(async {
                 match api.create(&params, &object).await {
                     Err(error) if errors::is_already_exists(&error) => Ok(()),

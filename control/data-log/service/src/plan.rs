@@ -1,6 +1,7 @@
 //! Compares Database objects with the data log, and decides what to write. No I/O.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use euston_api::time::whole_seconds;
 use euston_data::names::QUOTA_BYTES;
@@ -18,6 +19,11 @@ const PURGE_LIFETIME: SignedDuration = SignedDuration::from_mins(10);
 const STEPS_MAX: usize = 100;
 /// A database is full if it cannot grow by one page.
 const PAGE_BYTES: u64 = 4096;
+
+/// Every default budget of a history without a quota has room for this.
+const HISTORY_BYTES_MIN: u64 = 256 << 20;
+/// The most that the API accepts.
+const HISTORY_DAYS_MAX: u64 = 365;
 
 /// The state of the data log, read after the objects.
 pub(crate) enum Log {
@@ -90,6 +96,26 @@ impl History {
 pub(crate) fn needs_purge(object: &Database) -> bool {
     let mut finalizers = object.metadata.finalizers.iter().flatten();
     object.metadata.deletion_timestamp.is_some() && finalizers.any(|name| name == FINALIZER)
+}
+
+/// Gives an adopted object limits that cover the existing history, because the former object's limits are unknown.
+pub(crate) fn keep_history(object: &mut Database, age: Duration, bytes: u64) {
+    let days = age.as_secs().div_ceil(86_400).min(HISTORY_DAYS_MAX);
+    let time =
+        (age > object.history_duration()).then(|| ("euston.dev/history", format!("{days}d")));
+    let size = (bytes > HISTORY_BYTES_MIN).then(|| {
+        (
+            "euston.dev/history-size",
+            format!("{}Gi", bytes.div_ceil(1 << 30)),
+        )
+    });
+    for (key, value) in time.into_iter().chain(size) {
+        object
+            .metadata
+            .annotations
+            .get_or_insert_default()
+            .insert(key.to_owned(), value);
+    }
 }
 
 pub(crate) fn data_lost(name: &Name) -> String {
@@ -363,6 +389,18 @@ mod tests {
         assert_eq!(world.pass(&listed(8192)), "True 8192");
         world.quota = Some(10_000);
         assert_eq!(world.pass(&listed(8192)), "False (Full) 8192");
+    }
+
+    #[test]
+    fn an_adopted_object_covers_the_existing_history() {
+        let (mut object, day) = (World::new().object, Duration::from_secs(86_400));
+        keep_history(&mut object, day, 1 << 20);
+        assert_eq!(object.metadata.annotations, None);
+        keep_history(&mut object, day * 59 / 2, 3 << 29);
+        assert_eq!(
+            (object.history_duration(), object.history_bytes()),
+            (day * 30, Some(2 << 30))
+        );
     }
 
     #[test]

@@ -113,15 +113,16 @@ impl BlobStore<'_, '_> {
     }
 
     /// Accounts for an object whose key is deleted or overwritten.
-    fn discard(&mut self, object: &Object) {
+    fn discard(&mut self, object: &Object) -> Result<(), Error> {
         self.database.size = self.database.size.saturating_sub(object.size);
         self.database.entries = self.database.entries.saturating_sub(1);
-        let until = self.tx.now + READABLE_SECONDS;
+        let until = super::clock::seconds(self.tx)? + READABLE_SECONDS;
         let garbage = records::Garbage {
             namespace: self.name.namespace().to_owned(),
             size: object.size,
         };
         self.tx.put(records::garbage(until, &object.file), &garbage);
+        Ok(())
     }
 
     /// Counts a container or object. Names and empty objects have no size, but take space.
@@ -165,7 +166,7 @@ impl BlobStore<'_, '_> {
         let objects = self.tx.list::<Object>(range, NAMES_MAX + 1)?;
         let more = objects.len() > NAMES_MAX;
         for (key, object) in objects.into_iter().take(NAMES_MAX) {
-            self.discard(&object);
+            self.discard(&object)?;
             self.tx.delete(KeyRange::Key(key));
         }
         if call.delete && !more {
@@ -218,7 +219,7 @@ impl BlobStore<'_, '_> {
             (call.upload.clone(), upload.size)
         };
         self.add_entry(old.is_none(), capacity)?;
-        old.iter().for_each(|old| self.discard(old));
+        old.iter().try_for_each(|old| self.discard(old))?;
         self.database.size += size;
         let object = Object {
             created_at: self.tx.now,
@@ -259,7 +260,7 @@ impl BlobStore<'_, '_> {
                 object: object.clone(),
             };
             if let Some(object) = self.object(&name)? {
-                self.discard(&object);
+                self.discard(&object)?;
                 self.tx
                     .delete(KeyRange::Key(records::object(self.name, &name)));
             }
@@ -275,7 +276,9 @@ impl BlobStore<'_, '_> {
             return Ok(());
         }
         self.require_container(&to.container)?;
-        self.object(to)?.iter().for_each(|old| self.discard(old));
+        self.object(to)?
+            .iter()
+            .try_for_each(|old| self.discard(old))?;
         self.tx
             .delete(KeyRange::Key(records::object(self.name, from)));
         self.tx.put(records::object(self.name, to), &object);

@@ -22,7 +22,7 @@ const SEGMENTS_MAX: usize = 512;
 pub(crate) struct Change {
     /// `None` ends the history.
     pub(crate) retention: Option<Retention>,
-    /// This server's time.
+    /// The log time.
     pub(crate) now: u64,
     /// Random.
     pub(crate) id: u64,

@@ -1,6 +1,7 @@
 //! Decisions about databases, without I/O: each reads records through a [`Transaction`] and adds its changes to it.
 
 pub(crate) mod blobs;
+pub(crate) mod clock;
 pub(crate) mod deleted;
 pub(crate) mod history;
 pub(crate) mod removal;
@@ -25,7 +26,7 @@ pub(crate) type Keys<'a> = &'a dyn Fn(KeyRange, usize) -> Result<Vec<KeyValue>, 
 /// Changes that apply only if every key from [`Transaction::get`] is unchanged.
 pub(crate) struct Transaction<'a> {
     keys: Keys<'a>,
-    /// Seconds since the Unix epoch.
+    /// Unix seconds by this server's system clock. Timeouts use [`clock::seconds`].
     pub(crate) now: u64,
     /// The ID of the Raft group.
     pub(crate) group: u64,

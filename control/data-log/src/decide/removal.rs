@@ -4,7 +4,7 @@ use euston_data::{Error, Name};
 use raft_store::{FileOp, KeyRange, Quota, Revision};
 
 use super::history::{self, Change};
-use super::{Transaction, deleted, sqlite, uploads};
+use super::{Transaction, clock, deleted, sqlite, uploads};
 use crate::catalog::Origin;
 use crate::records::{self, Database, Object, Upload};
 
@@ -66,15 +66,26 @@ pub(crate) fn continue_deletion(tx: &mut Transaction, name: &Name) -> Result<boo
 
 /// Removes what has expired, and returns whether another step is needed.
 pub(crate) fn collect_garbage(tx: &mut Transaction) -> Result<bool, Error> {
-    let due = KeyRange::between(records::GARBAGE, records::garbage(tx.now, &[]));
-    let garbage = tx.list::<()>(due, STEP)?;
+    let now = clock::seconds(tx)?;
+    let due = KeyRange::between(records::GARBAGE, records::garbage(now, &[]));
+    let mut garbage = tx.list::<()>(due, STEP)?;
+    // An earlier release may have stored times in the future.
+    let future = match clock::peek(tx)? {
+        Some(_) => now + UPLOAD_IDLE_SECONDS,
+        None => u64::MAX - 1,
+    };
+    if garbage.is_empty() {
+        let [from, to] = [future, u64::MAX].map(|time| records::garbage(time, &[]));
+        garbage = tx.list(KeyRange::between(from, to), STEP)?;
+    }
     let more = garbage.len() == STEP;
     for (key, ()) in garbage {
         tx.change_file(FileOp::Remove(records::file_of_key(&key)?));
         tx.delete(KeyRange::Key(key));
     }
-    let now = tx.now;
-    let is_active = |upload: &Upload| upload.written_at + UPLOAD_IDLE_SECONDS > now;
+    let is_active = |upload: &Upload| {
+        upload.written_at + UPLOAD_IDLE_SECONDS > now && upload.written_at < future
+    };
     let all = tx.list::<Upload>(KeyRange::prefix(records::UPLOADS), 0)?;
     let abandoned = all.into_iter().filter(|(_, upload)| !is_active(upload));
     for (key, _) in abandoned.take(STEP) {

@@ -250,9 +250,9 @@ pub(super) fn remove_files(tx: &mut Transaction, database: &mut Database) -> Res
 
 pub(crate) fn grant(tx: &mut Transaction, name: &Name, node: &str) -> Result<(), Error> {
     let mut database = existing(tx, name, Kind::SQLite)?;
-    let grants = &mut database.grants;
-    grants.retain(|grant| grant.node != node && grant.until > tx.now);
-    let (node, until) = (node.to_owned(), tx.now + GRANT_SECONDS);
+    let (grants, now) = (&mut database.grants, super::clock::seconds(tx)?);
+    grants.retain(|grant| grant.node != node && is_valid(grant, now));
+    let (node, until) = (node.to_owned(), now + GRANT_SECONDS);
     grants.insert(0, Grant { node, until });
     grants.truncate(GRANTS_MAX);
     // A user's statements follow, which can then be undone exactly.
@@ -267,5 +267,11 @@ pub(crate) fn grant(tx: &mut Transaction, name: &Name, node: &str) -> Result<(),
 pub(crate) fn is_granted(tx: &mut Transaction, name: &Name, node: &str) -> Result<bool, Error> {
     let database: Option<Database> = tx.get(records::database(name))?;
     let mut grants = database.iter().flat_map(|database| &database.grants);
-    Ok(grants.any(|grant| grant.node == node && grant.until > tx.now))
+    let now = super::clock::seconds(tx)?;
+    Ok(grants.any(|grant| grant.node == node && is_valid(grant, now)))
+}
+
+/// The upper bound ends one that an earlier release has dated by a wrong clock.
+fn is_valid(grant: &Grant, now: u64) -> bool {
+    (now + 1..=now + 2 * GRANT_SECONDS).contains(&grant.until)
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use euston_data::{Error, Name};
 use raft_store::{FileOp, KeyRange};
 
-use super::{Capacity, Transaction, blobs, history};
+use super::{Capacity, Transaction, blobs, clock, history};
 use crate::blob_archive::Entry;
 use crate::records::history::{Deleted, History, SECOND, entries, key};
 use crate::records::{self, Container, Database, Object};
@@ -116,6 +116,7 @@ pub(crate) fn stage(
     step.writes
         .iter()
         .for_each(|write| tx.change_file(write.clone()));
+    let now = clock::seconds(tx)?;
     let deleted = Some(Deleted {
         database: Database {
             is_blobs: true,
@@ -123,8 +124,8 @@ pub(crate) fn stage(
             entries: count,
             ..Database::default()
         },
-        at: tx.now * SECOND,
-        expires_at: (tx.now + IDLE_SECONDS) * SECOND,
+        at: now * SECOND,
+        expires_at: (now + IDLE_SECONDS) * SECOND,
         namespace_uid: namespace_uid.to_owned(),
         is_complete: step.is_last,
         ..Deleted::default()

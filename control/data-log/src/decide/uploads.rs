@@ -5,7 +5,7 @@ use euston_data::log::{Append, CHUNK_BYTES};
 use euston_data::{Error, Kind, Name};
 use raft_store::{FileOp, KeyRange};
 
-use super::{Capacity, Transaction, existing};
+use super::{Capacity, Transaction, clock, existing};
 use crate::records::{self, Upload};
 
 /// Per database. Further ones fail.
@@ -41,7 +41,7 @@ pub(crate) fn begin(
     }
     let upload = Upload {
         size: 0,
-        written_at: tx.now,
+        written_at: clock::seconds(tx)?,
         is_object: kind == Kind::Blobs,
     };
     tx.put(records::upload(name, file), &upload);
@@ -81,7 +81,7 @@ pub(crate) fn append(
             "the database {name} is full: the servers have no free disk space"
         )));
     }
-    (upload.size, upload.written_at) = (upload.size + length, tx.now);
+    (upload.size, upload.written_at) = (upload.size + length, clock::seconds(tx)?);
     tx.put(records::upload(name, &call.upload), &upload);
     let file = records::file_id(&call.upload)?;
     tx.change_file(FileOp::Write(file, call.offset, call.data.clone()));

@@ -23,12 +23,15 @@ const PIECES_MAX: usize = 1 << 20;
 /// How long a migration, restore or import can be undone even if it is larger than the budget.
 const GRACE: u64 = 3600 * SECOND;
 
+/// The time that has passed since a log time.
+pub(crate) type Age<'a> = &'a (dyn Fn(u64) -> u64 + Sync);
+
 /// The last of the segments that no time within the retention needs.
 pub(crate) fn expired<'a>(
     segments: &'a [Segment],
     head: &Head,
     retention: Retention,
-    now: u64,
+    age: Age,
 ) -> Option<&'a Segment> {
     let ends = segments
         .iter()
@@ -38,7 +41,7 @@ pub(crate) fn expired<'a>(
     let old = segments
         .iter()
         .zip(ends)
-        .take_while(|(_, end)| end.saturating_add(retention.micros()) <= now);
+        .take_while(|(_, end)| age(*end) >= retention.micros());
     Some(old.last()?.0)
 }
 
@@ -47,14 +50,14 @@ fn peak(item: &Item, head: &Head) -> u64 {
 }
 
 /// Has room for one more copy of the database during [`GRACE`].
-pub(crate) fn with_grace(item: &Item, head: &Head, retention: Retention, now: u64) -> Retention {
+pub(crate) fn with_grace(item: &Item, head: &Head, retention: Retention, age: Age) -> Retention {
     let firsts = item.history.segments.iter().map(|segment| segment.first);
     let marked_at = firsts
         .filter(|point| point.is_marked)
         .fold(head.marked_at, |last, point| last.max(point.until));
     let peak = peak(item, head);
     // A quarter more, for the headers and for other changes in the same segment.
-    match now < marked_at.saturating_add(GRACE) && retention.budget(peak) < peak + peak / 4 {
+    match marked_at > 0 && age(marked_at) < GRACE && retention.budget(peak) < peak + peak / 4 {
         true => retention.raised_by(peak + peak / 4),
         false => retention,
     }
@@ -123,10 +126,12 @@ pub(crate) async fn shrink(
         last = Some(segment);
     }
     match last {
-        Some(last) => item
-            .remove(store, &Removal::Trim(last.file.clone()))
-            .await
-            .map(drop),
+        Some(last) => {
+            item.remove(store, &Removal::Trim(last.file.clone()))
+                .await?;
+            tracing::info!(database = %name, "erased the oldest history, which exceeded its size");
+            Ok(())
+        }
         None => Ok(()),
     }
 }

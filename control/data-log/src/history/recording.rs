@@ -28,10 +28,10 @@ pub(crate) fn time(micros: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_micros(micros)
 }
 
-pub(crate) fn change(retention: Option<Retention>) -> Change {
+pub(crate) fn change(retention: Option<Retention>, now: u64) -> Change {
     Change {
         retention,
-        now: micros(SystemTime::now()),
+        now,
         id: rand::random(),
         file: records::random_id(),
     }
@@ -64,11 +64,11 @@ impl Recent {
 pub(crate) async fn update<T>(
     store: &Store,
     name: &Name,
-    retention: Option<Retention>,
+    change: Change,
     saved: &mut Saved,
     decide: impl Fn(&mut Transaction, &mut Recorder) -> Result<T, Error>,
 ) -> Result<T, Error> {
-    let (change, mut images) = (change(retention), Images::default());
+    let mut images = Images::default();
     // After a start, the files are complete only behind a barrier.
     let mut needs_barrier = saved.point == Saved::default().point;
     for attempt in 0..ATTEMPTS_MAX {

@@ -66,6 +66,21 @@ pub(crate) fn items(tx: &Transaction, namespace: Option<&str>) -> Result<Vec<Ite
 }
 
 impl Item {
+    /// The log time of the latest change, restore point or deletion.
+    pub(crate) fn latest_time(items: &[Self]) -> u64 {
+        let databases = items
+            .iter()
+            .filter_map(|item| item.live.as_ref().or(item.deleted()));
+        let changes = databases
+            .flat_map(|one| &one.history)
+            .map(|head| head.changed_at.max(head.marked_at));
+        let deletions = items.iter().flat_map(|item| &item.history.deleted);
+        changes
+            .chain(deletions.map(|one| one.at))
+            .max()
+            .unwrap_or(0)
+    }
+
     fn deleted(&self) -> Option<&Database> {
         self.history
             .deleted

@@ -1,4 +1,4 @@
-//! The records of history and of deleted databases. Their times are microseconds since the Unix epoch.
+//! The records of history and of deleted databases. Their times are microseconds of log time.
 
 use bytes::Bytes;
 use euston_data::Name;
@@ -106,6 +106,13 @@ pub(crate) struct Deleted {
     pub(crate) is_complete: bool,
     #[prost(bool, tag = "7")]
     pub(crate) is_erasing: bool,
+}
+
+impl Deleted {
+    /// The age at which it is erased.
+    pub(crate) fn retention(&self) -> u64 {
+        self.expires_at.saturating_sub(self.at)
+    }
 }
 
 impl Segment {

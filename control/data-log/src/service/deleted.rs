@@ -8,7 +8,7 @@ use euston_data::{Error, Kind, Name};
 use super::Service;
 use crate::catalog::Origin;
 use crate::decide::{self, Transaction, deleted};
-use crate::history::recording::{change, time};
+use crate::history::recording::time;
 use crate::history::survey::Item;
 use crate::log;
 
@@ -26,7 +26,7 @@ pub struct DeletedSummary {
     pub size: u64,
     /// When it was deleted.
     pub deleted_at: SystemTime,
-    /// When it is erased at the latest.
+    /// When it is erased. An outage of the cluster postpones that.
     pub expires_at: SystemTime,
     /// What the catalog knew at the deletion.
     pub origin: Origin,
@@ -37,6 +37,9 @@ pub struct DeletedSummary {
 impl Service {
     /// Those of one namespace or of all, by name and then the newest first.
     pub async fn deleted(&self, namespace: Option<&str>) -> Result<Vec<DeletedSummary>, Error> {
+        let (mut items, timeline) = (self.items(namespace).await?, self.timeline().await?);
+        let at = |item: &Item| item.history.deleted.as_ref().map(|one| one.at);
+        items.sort_by(|a, b| (&a.name, at(b)).cmp(&(&b.name, at(a))));
         let summary = |item: Item| {
             let deleted = item.history.deleted?;
             Some(DeletedSummary {
@@ -44,15 +47,13 @@ impl Service {
                 id: item.id,
                 kind: deleted.database.kind(),
                 size: deleted.database.size,
-                deleted_at: time(deleted.at),
-                expires_at: time(deleted.expires_at),
+                deleted_at: time(timeline.date(deleted.at)),
+                expires_at: time(timeline.date_at_age(deleted.at, deleted.retention())),
                 origin: Origin::new(deleted.namespace_uid, deleted.settings),
                 is_recoverable: deleted.is_complete && !deleted.is_erasing,
             })
         };
-        let mut all = Vec::from_iter(self.items(namespace).await?.into_iter().filter_map(summary));
-        all.sort_by(|a, b| (&a.name, b.deleted_at).cmp(&(&b.name, a.deleted_at)));
-        Ok(all)
+        Ok(items.into_iter().filter_map(summary).collect())
     }
 
     /// Recovers one with its history as `target`, whose content is deleted in turn. That needs `may_replace` unless it is empty.
@@ -74,7 +75,8 @@ impl Service {
         // It is on the disks already.
         capacity.disk_bytes = u64::MAX;
         let (change, origin) = (
-            change(self.retention(&store, target).await?),
+            self.change(&store, self.retention(&store, target).await?)
+                .await?,
             self.0.catalog.origin(target).await?,
         );
         let undelete = |tx: &mut Transaction| {

@@ -8,7 +8,6 @@ use tokio::time::sleep;
 
 use super::Service;
 use crate::decide::{self, sqlite};
-use crate::history::recording;
 use crate::records::random_id;
 use crate::{log, transfer};
 
@@ -68,15 +67,9 @@ impl Service {
                     Err(_) => None,
                 };
                 let capacity = capacity_now().await?;
+                let change = self.change(&store, retention).await?;
                 log::update(&store, |tx| {
-                    sqlite::replace(
-                        tx,
-                        name,
-                        &file,
-                        may_replace,
-                        &capacity,
-                        (&recording::change(retention), restored),
-                    )
+                    sqlite::replace(tx, name, &file, may_replace, &capacity, (&change, restored))
                 })
                 .await
             };

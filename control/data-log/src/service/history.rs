@@ -12,9 +12,9 @@ use tokio::time::Instant;
 use super::Service;
 use crate::catalog::Retention;
 use crate::decide::{self, Transaction, deleted, history};
-use crate::history::budget;
+use crate::history::budget::{self, Age};
 use crate::history::past::{self, Lookup, Past};
-use crate::history::recording::{change, micros, time};
+use crate::history::recording::{micros, time};
 use crate::history::survey::{self, Item, Removal};
 use crate::records::history::{ENABLED, SECOND};
 use crate::{damage, log, records, space, transfer};
@@ -48,6 +48,10 @@ pub struct Restored {
     pub size: u64,
     /// The time that restores the replaced content.
     pub undo: Option<SystemTime>,
+    /// If a wrong clock leaves open which content the database had: the first and the last time that restore a possible one.
+    pub uncertain: Option<(SystemTime, SystemTime)>,
+    /// Whether the servers have run since that time, so that its distance from now depends on no system clock.
+    pub is_measured: bool,
 }
 
 impl Service {
@@ -141,10 +145,11 @@ impl Service {
 
     /// The histories in one namespace, or in all.
     pub async fn histories(&self, namespace: Option<&str>) -> Result<Vec<HistorySummary>, Error> {
+        let timeline = self.timeline().await?;
         let summary = |item: Item| {
-            let since = time(item.history.since(item.live.as_ref()?.history.as_ref()?));
+            let since = item.history.since(item.live.as_ref()?.history.as_ref()?);
             Some(HistorySummary {
-                since,
+                since: time(timeline.date(since)),
                 bytes: item.bytes(),
                 name: item.name,
             })
@@ -165,13 +170,16 @@ impl Service {
         let retention @ Some(_) = self.retention(&store, name).await? else {
             return Ok(None);
         };
-        let mark = log::update(&store, |tx| {
-            history::switch(tx, name, &change(retention), true)
-        });
-        Ok(mark.await?.map(time))
+        let (timeline, change) = (
+            self.timeline().await?,
+            self.change(&store, retention).await?,
+        );
+        let mark = log::update(&store, |tx| history::switch(tx, name, &change, true));
+        Ok(mark.await?.map(|mark| time(timeline.date(mark))))
     }
 
-    async fn past(&self, name: &Name, to: u64) -> Result<Option<Box<Past>>, Error> {
+    /// `to` and `now` are log times.
+    async fn past(&self, name: &Name, to: u64, now: u64) -> Result<Option<Box<Past>>, Error> {
         let missing = || Error::NotFound(format!("the database {name} does not exist"));
         let store = self.store_if_created().await?.ok_or_else(missing)?;
         self.retention_or_cause(&store, name).await?;
@@ -182,12 +190,7 @@ impl Service {
             let Some(head) = database.history else {
                 return Ok(None);
             };
-            if to
-                > micros(SystemTime::now())
-                    .max(head.changed_at)
-                    .max(head.marked_at)
-                    + FUTURE_MAX
-            {
+            if to > now.max(head.changed_at).max(head.marked_at) + FUTURE_MAX {
                 return Err(Error::Invalid("that time is in the future".into()));
             }
             let (reader, owned) = (store.clone(), name.clone());
@@ -213,10 +216,27 @@ impl Service {
         to: SystemTime,
         target: Option<&Name>,
     ) -> Result<Option<Restored>, Error> {
-        let Some(past) = self.past(name, micros(to)).await? else {
+        let (timeline, date) = (self.timeline().await?, micros(to));
+        let probable = timeline.time(date);
+        // The times that the cluster prints have a fraction.
+        let mut times = timeline.alternatives(date, !date.is_multiple_of(SECOND));
+        let (mut to, mut found) = (probable, self.past(name, probable, timeline.now).await);
+        if let Some(other) = times.first()
+            && (matches!(found, Ok(None)) || probable > timeline.now + FUTURE_MAX)
+        {
+            (to, found) = (*other, self.past(name, *other, timeline.now).await);
+        }
+        let Some(past) = found? else {
             return Ok(None);
         };
         let (point, mut undo) = (past.point, None);
+        times.push(probable);
+        times.retain(|other| *other != to && !(point.from..point.until).contains(other));
+        if point.until != u64::MAX && timeline.is_postdated(point.until) {
+            times.extend([point.from, point.until]);
+        }
+        let date_of = |at: u64| time(timeline.date(at));
+        let bounds = times.iter().min().zip(times.iter().max());
         if let Some(target) = target {
             let chunks = stream::try_unfold(past, |mut past| {
                 log::blocking(move || Ok(past.next_chunk()?.map(|chunk| (chunk, past))))
@@ -230,20 +250,43 @@ impl Service {
                 .await?;
         }
         Ok(Some(Restored {
-            time: time(micros(to).min(point.until.saturating_sub(1))),
+            time: match to < point.until {
+                true => time(date),
+                false => date_of(point.until.saturating_sub(1)),
+            },
             size: point.size,
-            undo: undo.map(time),
+            undo: undo.map(date_of),
+            uncertain: bounds
+                .map(|(first, last)| (date_of(to.min(*first)), date_of(to.max(*last)))),
+            is_measured: timeline.is_measured_since(to),
         }))
     }
 
-    /// Brings every history one step closer to its limits, erases what has expired by `now`, and finishes interrupted
-    /// operations. One server calls it every few seconds. Returns the number of databases, or the last error.
+    /// Brings every history one step closer to its limits, erases what has been kept for its retention while servers ran, and
+    /// finishes interrupted operations. One server calls it every few seconds. Returns the number of databases, or the last error.
+    pub async fn maintain_history_by_age(&self) -> Result<usize, Error> {
+        let (items, timeline) = (self.items(None).await?, self.timeline().await?);
+        let latest = Item::latest_time(&items);
+        if latest > timeline.now && timeline.is_postdated(latest) {
+            self.0.clock.skip_past(&self.store().await?, latest).await?;
+        }
+        self.maintain_all(&items, &|time| timeline.age(time)).await
+    }
+
+    /// As [`Service::maintain_history_by_age`], but trusts the calendar: it erases what has expired by `now`.
     pub async fn maintain_history(&self, now: SystemTime) -> Result<usize, Error> {
-        let items = self.items(None).await?;
+        let (items, timeline) = (self.items(None).await?, self.timeline().await?);
+        self.maintain_all(&items, &|time| {
+            micros(now).saturating_sub(timeline.date(time))
+        })
+        .await
+    }
+
+    async fn maintain_all(&self, items: &[Item], age: Age<'_>) -> Result<usize, Error> {
         let mut result = Ok(items.len());
-        for item in &items {
+        for item in items {
             let store = self.store().await?;
-            if let Err(error) = Box::pin(self.maintain(&store, item, micros(now))).await {
+            if let Err(error) = Box::pin(self.maintain(&store, item, age)).await {
                 log::barrier(&store).await?;
                 result = Err(error);
             }
@@ -252,7 +295,7 @@ impl Service {
         result
     }
 
-    async fn maintain(&self, store: &Store, item: &Item, now: u64) -> Result<(), Error> {
+    async fn maintain(&self, store: &Store, item: &Item, age: Age<'_>) -> Result<(), Error> {
         let (name, segments, damaged) = (&item.name, &item.history.segments, damage::files(store));
         let is_lost =
             |file: &Bytes| records::file_id(file).is_ok_and(|id| damaged.get(&id) == Some(&true));
@@ -264,18 +307,24 @@ impl Service {
             return trim(segments[at].file.clone()).await;
         }
         let Some(database) = &item.live else {
-            let deleted = item.history.deleted.as_ref();
-            if deleted.is_none_or(|one| {
-                one.is_erasing || one.expires_at <= now || is_lost(&one.database.file)
-            }) {
-                while item.remove(store, &Removal::Erase).await? {}
-            }
+            let what = match &item.history.deleted {
+                None => "a history that had ended",
+                Some(one) if one.is_erasing => "the rest of a deleted database",
+                Some(one) if is_lost(&one.database.file) => {
+                    "a deleted database without an intact copy"
+                }
+                Some(one) if age(one.at) < one.retention() => return Ok(()),
+                Some(one) if one.is_complete => "a deleted database after its retention time",
+                Some(_) => "an abandoned import",
+            };
+            while item.remove(store, &Removal::Erase).await? {}
+            tracing::info!(database = %name, "erased {what}");
             return Ok(());
         };
         if database.incoming.is_some() {
             while log::update(store, |tx| deleted::continue_move(tx, name)).await? {}
         }
-        if database.is_deleting {
+        if database.is_deleting || !self.0.catalog.has_object(name) {
             return Ok(());
         }
         let retention = match database.history {
@@ -286,23 +335,26 @@ impl Service {
         };
         match (&database.history, retention) {
             (Some(head), Some(retention)) => {
-                let retention = budget::with_grace(item, head, retention, now);
-                if let Some(last) = budget::expired(segments, head, retention, now) {
+                let retention = budget::with_grace(item, head, retention, age);
+                if let Some(last) = budget::expired(segments, head, retention, age) {
                     trim(last.file.clone()).await?;
+                    tracing::info!(database = %name, "erased history after its retention time");
                 } else if item.can_truncate() {
                     item.remove(store, &Removal::Truncate).await?;
                 } else if budget::is_exceeded(item, head, retention) {
                     let capacity = self.capacity(store, name).await?;
+                    let now = head.changed_at.saturating_add(age(head.changed_at));
                     budget::shrink(store, (item, head), retention, now, &capacity).await?;
                 }
             }
             (None, retention) if retention.is_none() || database.is_blobs || database.size == 0 => {
             }
             (_, retention) => {
-                log::update(store, |tx| {
-                    history::switch(tx, name, &change(retention), false)
-                })
-                .await?;
+                let change = self.change(store, retention).await?;
+                log::update(store, |tx| history::switch(tx, name, &change, false)).await?;
+                if retention.is_none() {
+                    tracing::info!(database = %name, "erased a history that was turned off");
+                }
             }
         }
         Ok(())

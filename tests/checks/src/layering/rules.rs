@@ -57,6 +57,7 @@ pub const ALLOWED: &[Rule] = &[
         "euston-data-log",
         &[
             "euston-data",
+            "euston-platform",
             "fuzz-support",
             "raft-store",
             "raft-store-peer",

@@ -42,12 +42,14 @@ struct Histories {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct RestoreOptions {
     to: Option<Timestamp>,
-    /// Instead of `to`, by the server's clock.
+    /// Instead of `to`, by the servers' clocks.
     ago: Option<SignedDuration>,
     #[serde(rename = "as")]
     target: Option<String>,
     #[serde(default)]
     dry_run: bool,
+    #[serde(default)]
+    allow_uncertain: bool,
 }
 
 #[derive(Deserialize)]
@@ -90,9 +92,15 @@ pub fn routes(api: &ApiServer, service: Service) -> Routes {
     let change = |method, part, action, right| {
         let path = format!("{DATABASES}/{{namespace}}/{{name}}/{part}");
         let route = Route::new(method, path, action, Access::Right(right));
-        route
-            .flow(Flow::Long)
-            .audit_query(&["to", "ago", "as", "dryRun", "id", "replace"])
+        route.flow(Flow::Long).audit_query(&[
+            "to",
+            "ago",
+            "as",
+            "dryRun",
+            "allowUncertain",
+            "id",
+            "replace",
+        ])
     };
     Routes::default()
         .mount(
@@ -144,6 +152,14 @@ pub fn routes(api: &ApiServer, service: Service) -> Routes {
 
 fn timestamp(time: SystemTime) -> Timestamp {
     time.try_into().unwrap_or(Timestamp::MAX)
+}
+
+fn uncertainty((first, last): (SystemTime, SystemTime)) -> String {
+    let (first, last) = (timestamp(first), timestamp(last));
+    let span = SignedDuration::from_secs(last.duration_since(first).as_secs().max(1));
+    format!(
+        "a server's clock was wrong or was changed, so that time is uncertain by {span:#}: its content is now dated between {first} and {last}"
+    )
 }
 
 fn is_of_earlier_namespace(api: &ApiServer, one: &DeletedSummary) -> bool {
@@ -250,12 +266,11 @@ impl Histories {
         target: &Name,
         options: &RestoreOptions,
     ) -> anyhow::Result<Restored> {
+        let now = timestamp(self.service.now().await?);
         let requested = match (options.to, options.ago) {
             (Some(to), None) => to,
             // Every whole second has a point.
-            (None, Some(ago)) => {
-                whole_seconds(Timestamp::now().checked_sub(ago).unwrap_or_default()).0
-            }
+            (None, Some(ago)) => whole_seconds(now.checked_sub(ago).unwrap_or_default()).0,
             _ => bail!("the request needs either `to` or `ago`"),
         };
         self.has_object(target).await?;
@@ -268,11 +283,18 @@ impl Histories {
                 "the database {target} exists; choose another name"
             );
         }
-        let restored = self.service.restore(
-            name,
-            requested.max(Timestamp::UNIX_EPOCH).into(),
-            (!options.dry_run).then_some(target),
-        );
+        let to = requested.max(Timestamp::UNIX_EPOCH).into();
+        let restored = async {
+            if !options.dry_run && !options.allow_uncertain && options.target.is_none() {
+                let found = Box::pin(self.service.restore(name, to, None)).await?;
+                if let Some(why) = found.and_then(|found| found.uncertain).map(uncertainty) {
+                    return Err(Error::Invalid(format!("{why}; nothing was changed")));
+                }
+            }
+            self.service
+                .restore(name, to, (!options.dry_run).then_some(target))
+                .await
+        };
         let why = match Box::pin(restored).await {
             Ok(Some(done)) => {
                 return Ok(Restored {
@@ -280,6 +302,8 @@ impl Histories {
                     time: timestamp(done.time),
                     bytes: done.size,
                     undo: done.undo.map(timestamp),
+                    uncertainty: done.uncertain.map(uncertainty),
+                    now: (options.to.is_some() || !done.is_measured).then_some(now),
                 });
             }
             Ok(None) => match self
@@ -390,7 +414,7 @@ async fn overview(State(state): State<Histories>, caller: Caller) -> Response {
             bytes: one.bytes,
         });
         Ok(Overview {
-            now: Timestamp::now(),
+            now: timestamp(state.service.now().await?),
             disabled,
             histories: histories.collect(),
             deleted: deleted

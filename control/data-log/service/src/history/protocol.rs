@@ -9,7 +9,7 @@ pub const OVERVIEW: &str = "/euston/v1/database-history";
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct Overview {
-    /// The server's clock.
+    /// The servers' clocks.
     pub now: Timestamp,
     /// Why the cluster keeps no history.
     pub disabled: Option<String>,
@@ -49,4 +49,10 @@ pub struct Restored {
     pub bytes: u64,
     /// The time that restores the replaced content.
     pub undo: Option<Timestamp>,
+    /// Why the content may be that of another time. Such a restore needs `allowUncertain`, unless it creates a copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uncertainty: Option<String>,
+    /// The servers' clocks during the request, if the result depends on them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub now: Option<Timestamp>,
 }
