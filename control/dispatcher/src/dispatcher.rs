@@ -52,8 +52,8 @@ pub(crate) struct Shared {
     /// Wakes [`Dispatcher::run`].
     pub(crate) work: Notify,
     pub(crate) changed: Notify,
-    /// The time at an instant. Later changes of the system's clock have no effect.
-    epoch: (Instant, u64),
+    /// The engine's time at an instant.
+    epoch: Mutex<(Instant, u64)>,
 }
 
 #[derive(Default)]
@@ -144,6 +144,15 @@ impl State {
     }
 }
 
+/// The Unix time in milliseconds.
+pub(crate) fn date() -> u64 {
+    millis(
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default(),
+    )
+}
+
 pub(crate) fn can_delay(data: &Service) -> Option<bool> {
     data.servers_have_level(DELAYS_SINCE_FEATURE_LEVEL)
 }
@@ -169,19 +178,23 @@ fn if_unknown(key: &SubscriptionKey) -> impl Fn(&Settings) -> Option<Refusal> {
 
 impl Shared {
     pub(crate) fn new(data: Service, placement: Arc<dyn Placement>) -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
         Self {
             state: Mutex::default(),
             data,
             placement,
             work: Notify::new(),
             changed: Notify::new(),
-            epoch: (Instant::now(), millis(now.unwrap_or_default())),
+            epoch: Mutex::new((Instant::now(), 0)),
         }
     }
 
     pub(crate) fn now(&self) -> u64 {
-        self.epoch.1 + millis(self.epoch.0.elapsed())
+        let (instant, time) = *self.epoch.lock();
+        time + millis(instant.elapsed())
+    }
+
+    pub(crate) fn set_now(&self, now: u64) {
+        *self.epoch.lock() = (Instant::now(), now);
     }
 
     /// Changes the state, and performs what the engine then asks for.
@@ -190,6 +203,7 @@ impl Shared {
         let had_changes = state.engine.as_ref().is_some_and(Engine::has_changes);
         if let Some(engine) = &mut state.engine {
             engine.now = self.now();
+            engine.set_date(date());
         }
         let result = change(&mut state);
         state.perform_outputs();

@@ -9,13 +9,14 @@
 //! | `dispatcher` | The handle, for controllers, links and users |
 //! | `engine`, `subjects` | All decisions about events, without I/O or a clock; the routing of `wasmcloud:messaging` |
 //! | `delays`, `pace` | Events that wait on disk for their time; congestion control |
-//! | `queue`, `policy` | A durable queue whose events complete in any order; retries |
+//! | `queue`, `outages`, `policy` | A durable queue whose events complete in any order; retention times; retries |
 //! | `records` | The stored format |
 
 mod delays;
 mod dispatcher;
 mod engine;
 mod metrics;
+mod outages;
 mod pace;
 mod policy;
 mod queue;

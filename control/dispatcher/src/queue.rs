@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use euston_data_log::FileOp;
 
-use crate::records::{self, Entry, NoEntry, Part, QueueRecord, SEGMENT_BYTES, Taken};
+use crate::records::{self, Ceiling, Entry, NoEntry, Part, QueueRecord, SEGMENT_BYTES, Taken};
 
 /// Files that one commit removes from a queue. Removal blocks the thread that applies the log.
 const REMOVALS_MAX: usize = 32;
@@ -31,6 +31,7 @@ pub(crate) struct Queue {
     waiting_bytes: u64,
     swept: u64,
     retained: BTreeSet<u64>,
+    ceiling: Option<Ceiling>,
     /// The entries from `next` on.
     buffer: VecDeque<Entry>,
     buffer_bytes: u64,
@@ -66,6 +67,7 @@ impl Queue {
             taken_bytes: bytes,
             waiting_bytes: bytes,
             swept: record.swept,
+            ceiling: record.ceiling,
             retained: record.retained.into_iter().collect(),
             ..Self::default()
         }
@@ -156,6 +158,7 @@ impl Queue {
             taken: self.taken.values().copied().collect(),
             swept: self.swept,
             retained: self.retained.iter().copied().collect(),
+            ceiling: self.ceiling,
         }
     }
 
@@ -174,7 +177,13 @@ impl Queue {
         }
     }
 
-    fn push_to_buffer(&mut self, entry: Entry) {
+    fn push_to_buffer(&mut self, mut entry: Entry) {
+        if let Some(ceiling) = self
+            .ceiling
+            .filter(|one| self.next + self.buffer_bytes < one.end)
+        {
+            entry.stored_at = entry.stored_at.min(ceiling.time);
+        }
         if self.buffer.is_empty() {
             self.unread_since = entry.stored_at;
         }

@@ -1,4 +1,4 @@
-//! The stored format. Values are protobuf; tags are never reused. Times are milliseconds since the Unix epoch.
+//! The stored format. Values are protobuf; tags are never reused. Times are milliseconds of the data log's time.
 //!
 //! A subscription has one record, named `KIND/NAMESPACE/NAME/UID`, or `deleted/QUEUE` while its files are being removed.
 //! A queue is a sequence of entries, each a big-endian `u32` length and an [`Envelope`].
@@ -37,6 +37,9 @@ pub(crate) struct SubscriptionRecord {
     /// When the latest delivery began, for the rate limit.
     #[prost(uint64, tag = "7")]
     pub(crate) started_at: u64,
+    /// Since when its subscription is missing, although no deletion was seen.
+    #[prost(uint64, optional, tag = "8")]
+    pub(crate) orphaned_at: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -63,6 +66,50 @@ pub(crate) struct QueueRecord {
     pub(crate) swept: u64,
     #[prost(uint64, repeated, tag = "8")]
     pub(crate) retained: Vec<u64>,
+    #[prost(message, optional, tag = "9")]
+    pub(crate) ceiling: Option<Ceiling>,
+}
+
+/// The entries before the offset `end` were stored by `time`, even if a wrong clock has dated them later.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Ceiling {
+    #[prost(uint64, tag = "1")]
+    pub(crate) end: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) time: u64,
+}
+
+impl SubscriptionRecord {
+    /// Moves the times that an earlier release has stored in the future to `now`. Returns whether it found any.
+    pub(crate) fn limit_times(&mut self, now: u64) -> bool {
+        let mut latest = self.started_at;
+        for queue in self
+            .delays
+            .values_mut()
+            .chain([&mut self.backlog, &mut self.dead_letters])
+        {
+            let first = queue.taken.first().map_or(queue.next, |taken| taken.offset);
+            // Only reading tells the times of later entries.
+            let new = Ceiling {
+                end: queue.end,
+                time: now,
+            };
+            queue.ceiling = queue
+                .ceiling
+                .into_iter()
+                .chain([new])
+                .find(|one| first < one.end && one.time <= now);
+            latest = latest.max(queue.unread_since);
+            queue.unread_since = queue.unread_since.min(now);
+            for taken in &mut queue.taken {
+                latest = latest.max(taken.stored_at);
+                let ahead = taken.stored_at.max(self.started_at).saturating_sub(now);
+                (taken.stored_at, taken.due) =
+                    (taken.stored_at.min(now), taken.due.saturating_sub(ahead));
+            }
+        }
+        latest > now
+    }
 }
 
 impl QueueRecord {
@@ -186,8 +233,13 @@ impl Entry {
         self.bytes.len() as u64
     }
 
+    /// If a [`Ceiling`] has lowered `stored_at`, the other times follow.
     pub(crate) fn open(&self) -> Result<Envelope, prost::DecodeError> {
-        Envelope::decode(self.bytes.slice(LENGTH_BYTES..))
+        let mut envelope = Envelope::decode(self.bytes.slice(LENGTH_BYTES..))?;
+        let ahead = envelope.stored_at.saturating_sub(self.stored_at);
+        (envelope.stored_at, envelope.due) = (self.stored_at, envelope.due.saturating_sub(ahead));
+        envelope.since = envelope.since.map(|since| since.min(self.stored_at));
+        Ok(envelope)
     }
 }
 

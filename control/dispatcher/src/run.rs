@@ -5,15 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_data::Error;
+use euston_data_log::internal::{LogTime, log_time};
 use euston_data_log::{EventFiles, EventLog, Service};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::dispatcher::{Dispatcher, Placement, Shared, State, can_delay};
+use crate::dispatcher::{Dispatcher, Placement, Shared, State, can_delay, date};
 use crate::engine::Engine;
 use crate::metrics::Metrics;
+use crate::outages::Outages;
 
 /// Between attempts to load. A former leader has stopped by then, and does not take the log back.
 const LOAD_PAUSE: Duration = Duration::from_millis(500);
@@ -63,6 +65,7 @@ impl Dispatcher {
                 ended = serve(shared, &mut log) => ended,
                 () = stopping => Ok(()),
             };
+            log_erasures(shared);
             shared.update(unload);
             match ended {
                 Ok(()) => {
@@ -104,8 +107,11 @@ async fn load(shared: &Shared) -> EventLog {
     }
     let mut failures = 0;
     loop {
-        let opened = Box::pin(shared.data.open_events()).await;
-        let error = match opened.and_then(|log| install(shared, &log).map(|()| log)) {
+        let open = async {
+            let log = shared.data.open_events().await?;
+            install(shared, &log, log_time(&shared.data).await?).map(|()| log)
+        };
+        let error = match Box::pin(open).await {
             Ok(log) => return log,
             Err(error) => error,
         };
@@ -123,7 +129,12 @@ async fn load(shared: &Shared) -> EventLog {
     }
 }
 
-fn install(shared: &Shared, log: &EventLog) -> Result<(), Error> {
+fn install(shared: &Shared, log: &EventLog, time: LogTime) -> Result<(), Error> {
+    shared.set_now(time.now);
+    let outages = Outages {
+        spans: time.outages,
+        measured_since: time.measured_since,
+    };
     let (stored, placement) = (log.records()?, shared.placement.clone());
     let runs =
         Arc::new(move |node: &str, namespace: &str| placement.runs_namespace(node, namespace));
@@ -132,11 +143,12 @@ fn install(shared: &Shared, log: &EventLog) -> Result<(), Error> {
             &state.settings,
             stored,
             runs,
-            (shared.now(), rand::random()),
+            (shared.now(), outages, rand::random()),
         );
         let invalid =
             |error| Error::Invalid(format!("the record of a backlog is invalid: {error}"));
         let mut engine = engine.map_err(invalid)?;
+        engine.set_date(date());
         for (link, (node, _)) in &state.links {
             engine.add_link(*link, node);
         }
@@ -174,6 +186,12 @@ async fn serve(shared: &Arc<Shared>, log: &mut EventLog) -> Result<(), Error> {
     }
 }
 
+fn log_erasures(shared: &Shared) {
+    for line in with_engine(shared, Engine::take_erasures).unwrap_or_default() {
+        tracing::info!("{line}");
+    }
+}
+
 async fn check_storage(shared: &Shared) -> Infallible {
     let mut failures = 0_u32;
     loop {
@@ -192,6 +210,7 @@ async fn check_storage(shared: &Shared) -> Infallible {
                 "no event is accepted until there is more free disk space on {full}"
             )),
         };
+        log_erasures(shared);
         let can_delay = can_delay(&shared.data);
         with_engine(shared, |engine| engine.set_can_delay(can_delay));
         {

@@ -1,5 +1,7 @@
 //! A bank on replicated SQLite, a blob and expiring keys, through the loss of its owner, of a server and of the whole cluster.
 
+mod clocks;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};

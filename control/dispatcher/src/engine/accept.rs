@@ -198,7 +198,7 @@ impl<W> Engine<W> {
             return Err(RefusalKind::Invalid.because(why));
         }
         event.attributes.remove(TTL);
-        if let Ok(time) = jiff::Timestamp::from_millisecond(self.now as i64) {
+        if let Ok(time) = jiff::Timestamp::from_millisecond(self.date() as i64) {
             event.set(ARRIVAL_TIME, time.to_string());
         }
         let lineage = lineage.map(|cause| self.loops.next(cause)).transpose()?;

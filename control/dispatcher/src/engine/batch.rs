@@ -239,10 +239,13 @@ impl<W> Engine<W> {
     }
 
     fn stage(&mut self, id: Id, lane: Lane, entry: Entry, sequence: Option<u64>) {
+        let date = self.date() / 1000;
         let Some(backlog) = self.backlogs.get_mut(&id).filter(|one| one.owner.is_some()) else {
             return;
         };
-        if sequence.is_some_and(|sequence| sequence <= backlog.sequence) {
+        // Schedules count in Unix seconds. A number from a clock that was ahead must not suppress them until that date.
+        let last = backlog.sequence;
+        if sequence.is_some_and(|new| new == last || (new < last && last <= date)) {
             return backlog.events.unreserve(&entry);
         }
         backlog.sequence = sequence.unwrap_or(backlog.sequence);
@@ -255,7 +258,7 @@ impl<W> Engine<W> {
         let Some(backlog) = self.backlogs.get_mut(&id) else {
             return;
         };
-        let is_deleted = backlog.owner.is_none();
+        let is_deleted = backlog.owner.is_none() && backlog.orphaned_at.is_none();
         if is_deleted {
             backlog.events.clear();
             backlog.dead_letters.clear();

@@ -135,7 +135,11 @@ impl<W> Engine<W> {
         let (queue, lane) = (&mut backlog.dead_letters, Lane::DeadLetters);
         let is_wanted = match &backlog.drain {
             Some(drain) => drain.left > 0,
-            None => config.expiry(queue.oldest_unread()?) <= self.now,
+            None => {
+                self.outages
+                    .erasure(queue.oldest_unread()?, config.retention)
+                    <= self.now
+            }
         };
         let (count, bytes) = queue.active();
         if !is_wanted || count >= CHUNK_ENTRIES || bytes >= CHUNK_BYTES {

@@ -44,11 +44,10 @@ impl<W> Engine<W> {
         &mut self,
         id: Id,
         (offset, start): (u64, Start),
-        mut envelope: Envelope,
+        envelope: Envelope,
     ) -> Option<()> {
         let backlog = self.backlogs.get_mut(&id)?;
         backlog.pace.cancel(start);
-        envelope.stored_at = *envelope.since.get_or_insert(envelope.stored_at);
         let lane = Lane::Delay(backlog.delays.withheld_key);
         self.append(id, lane, Entry::new(&envelope), None);
         self.then(id, Completion::Complete(id, Lane::Events, offset));

@@ -115,7 +115,7 @@ impl<W> Engine<W> {
     /// Starts what a subscription can do now, and sets its timer.
     pub(super) fn advance(&mut self, id: Id) {
         let Some(config) = self.config(id) else {
-            return;
+            return self.advance_orphan(id);
         };
         let is_paused = |backlog: &Backlog<W>| self.now < backlog.paused_until;
         if !self.is_stopping && !self.backlogs.get(&id).is_some_and(is_paused) {
@@ -160,7 +160,7 @@ impl<W> Engine<W> {
         let (now, backlog) = (self.now, self.backlogs.get(&id)?);
         let (events, in_flight) = (&backlog.events, backlog.in_flight());
         let may_start = self.next_start(backlog, config).is_some_and(|at| at <= now);
-        let is_expired = |since| config.expiry(since) <= now;
+        let is_expired = |since| self.outages.expiry(since, config.retention) <= now;
         let due = events.first_due(now).map(|one| one.stored_at);
         let due = due.filter(|since| may_start || is_expired(*since));
         let since = due.or(events
@@ -233,12 +233,13 @@ impl<W> Engine<W> {
         &mut self,
         id: Id,
         (offset, start): (u64, Start),
-        entry: Entry,
+        mut entry: Entry,
         config: &Config,
     ) -> Option<()> {
         let (now, link, flight_id) = (self.now, self.choose_link(id), self.next_id());
         let backlog = self.backlogs.get_mut(&id)?;
-        let Ok(envelope) = entry.open() else {
+        entry.stored_at = backlog.events.taken_mut(offset)?.stored_at;
+        let Ok(mut envelope) = entry.open() else {
             backlog.last_error = Some("a stored event is invalid".into());
             backlog.events.wait(offset, now + READ_PAUSE);
             return Some(());
@@ -246,10 +247,13 @@ impl<W> Engine<W> {
         let taken = backlog.events.taken_mut(offset)?;
         taken.attempts = taken.attempts.max(envelope.attempts);
         taken.refusals = taken.refusals.max(envelope.refusals);
-        let expiry = config.expiry(envelope.since.unwrap_or(envelope.stored_at));
+        let since = *envelope.since.get_or_insert(envelope.stored_at);
+        let expiry = self.outages.expiry(since, config.retention);
         let failure = backlog.for_sink.get(&offset).map(|(failure, _)| failure);
         if config.withholds(&envelope.event) && now < expiry && failure.is_none() && self.can_delay
         {
+            // Its queue holds it for the retention time.
+            envelope.stored_at = expiry - millis(config.retention);
             return self.withhold(id, (offset, start), envelope);
         }
         let (mut event, controls) = (envelope.event, &config.controls);
@@ -379,8 +383,12 @@ impl<W> Engine<W> {
                 .zip(events.next_due())
                 .map(|(start, due)| start.max(due)),
             start.filter(|_| events.oldest_unread().is_some()),
-            events.oldest().map(|since| config.expiry(since)),
-            dead_letters.oldest().map(|since| config.expiry(since)),
+            events
+                .oldest()
+                .map(|since| self.outages.expiry(since, config.retention)),
+            dead_letters
+                .oldest()
+                .map(|since| self.outages.erasure(since, config.retention)),
             (events.can_trim() || dead_letters.can_trim()).then_some(backlog.used_at + TRIM_AFTER),
             (backlog.paused_until > now).then_some(backlog.paused_until),
         ];

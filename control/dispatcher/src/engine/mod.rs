@@ -1,4 +1,6 @@
-//! All decisions about events. The caller supplies the time, in milliseconds since the Unix epoch, and performs the [`Output`]s.
+//! All decisions about events. The caller supplies the time and performs the [`Output`]s.
+//!
+//! The engine's time is that of the data log, in milliseconds. The calendar only provides dates for users.
 //!
 //! An event that moves to another queue, and one with a reply, is completed only after the new entry is durable. A crash in
 //! between repeats it.
@@ -11,6 +13,7 @@ mod deliver;
 mod gathering;
 mod loops;
 mod results;
+mod retention;
 #[cfg(test)]
 mod simulation;
 mod subscription;
@@ -43,8 +46,11 @@ use self::loops::Loops;
 use self::subscription::Lane;
 pub(crate) use self::subscription::{Backlog, Config, Counts};
 use self::turns::Turns;
+use crate::outages::Outages;
 use crate::pace::Start;
 use crate::records::{self, Part, SubscriptionRecord};
+
+const DATE_TOLERANCE: u64 = 500;
 
 /// Identifies a [`Backlog`] in one engine.
 type Id = u64;
@@ -85,6 +91,9 @@ pub(crate) struct ReadId {
 pub(crate) struct Engine<W> {
     /// Set by the caller before other calls.
     pub(crate) now: u64,
+    /// Unix time minus `now`.
+    calendar_offset: i64,
+    outages: Outages,
     /// What the servers' disks can still take.
     pub(crate) free_bytes: u64,
     /// It starts no deliveries, and accepts no events once the others have ended.
@@ -98,6 +107,10 @@ pub(crate) struct Engine<W> {
     changed: BTreeSet<Id>,
     backlogs: AHashMap<Id, Backlog<W>>,
     ids: HashMap<SubscriptionKey, Id>,
+    /// By the names of their records; see [`retention`].
+    orphans: HashMap<String, Id>,
+    /// The log lines for [`Engine::take_erasures`].
+    erasures: Vec<String>,
     routes: AHashMap<Name, Route>,
     quotas: HashMap<String, u64>,
     namespace_bytes: AHashMap<String, u64>,
@@ -128,16 +141,26 @@ pub(crate) struct Engine<W> {
 }
 
 impl<W> Engine<W> {
-    /// Continues from the stored records. Those without a subscription are deleted.
+    /// Continues from the stored records.
     pub(crate) fn load(
         settings: &Settings,
         stored: Vec<(String, Bytes)>,
         runs_namespace: RunsNamespace,
-        (now, seed): (u64, u64),
+        (now, outages, seed): (u64, Outages, u64),
     ) -> Result<Self, prost::DecodeError> {
+        let (mut records, mut is_redated) = (HashMap::new(), false);
+        for (name, record) in stored {
+            let mut record = SubscriptionRecord::decode(record)?;
+            is_redated |= record.limit_times(now);
+            records.insert(name, record);
+        }
         let mut random = SmallRng::seed_from_u64(seed);
         let mut engine = Self {
             now,
+            calendar_offset: 0,
+            outages,
+            orphans: HashMap::new(),
+            erasures: Vec::new(),
             free_bytes: u64::MAX,
             is_stopping: false,
             is_finishing: false,
@@ -170,21 +193,32 @@ impl<W> Engine<W> {
         for (name, broker) in &settings.brokers {
             engine.set_broker(name, Some(broker.clone()));
         }
-        let mut records = HashMap::new();
-        for (name, record) in stored {
-            records.insert(name, SubscriptionRecord::decode(record)?);
-        }
         engine.can_delay = records.values().any(|record| record.can_delay);
         for (key, config) in &settings.subscriptions {
             let record = records.remove(&records::name(key, &config.uid));
             engine.add(key, config.clone(), record);
         }
         for (name, record) in records {
-            let id = engine.next_id();
-            engine.backlogs.insert(id, Backlog::load(name, record));
-            engine.push_step(id, Step::Save(id));
+            engine.add_orphan(name, record);
+        }
+        if is_redated {
+            for id in Vec::from_iter(engine.backlogs.keys().copied()) {
+                engine.push_step(id, Step::Save(id));
+            }
         }
         Ok(engine)
+    }
+
+    /// Takes the Unix time. Small differences are ignored, so that the dates in a status stay the same.
+    pub(crate) fn set_date(&mut self, date: u64) {
+        if date.abs_diff(self.date()) > DATE_TOLERANCE {
+            self.calendar_offset = date.wrapping_sub(self.now).cast_signed();
+            self.changed.extend(self.ids.values());
+        }
+    }
+
+    fn date(&self) -> u64 {
+        self.now.saturating_add_signed(self.calendar_offset)
     }
 
     fn next_id(&mut self) -> u64 {
@@ -234,6 +268,9 @@ impl<W> Engine<W> {
         record: Option<SubscriptionRecord>,
     ) {
         let (id, name) = (self.next_id(), records::name(key, &config.uid));
+        if let Some(id) = self.reclaim_orphan(&name) {
+            return self.attach(id, key, config);
+        }
         let started_at = record.as_ref().map_or(0, |record| record.started_at);
         let mut backlog = match record {
             Some(record) => Backlog::load(name, record),
@@ -241,7 +278,8 @@ impl<W> Engine<W> {
         };
         let (has_events, pace) = (backlog.events.count() > 0, &mut backlog.pace);
         let is_delayed = pace.resume(started_at, self.now, has_events, &config.controls);
-        let needs_saving = is_delayed || !backlog.is_stored || backlog.has_garbage();
+        let was_orphan = backlog.orphaned_at.take().is_some();
+        let needs_saving = is_delayed || was_orphan || !backlog.is_stored || backlog.has_garbage();
         self.backlogs.insert(id, backlog);
         if needs_saving {
             self.push_step(id, Step::Save(id));
@@ -278,6 +316,8 @@ impl<W> Engine<W> {
         let Some(backlog) = self.backlogs.get_mut(&id) else {
             return;
         };
+        self.erasures
+            .extend(backlog.describe_erasure("was deleted"));
         self.flights.retain(|_, flight| {
             if flight.id == id {
                 self.flight_bytes.remove(&backlog.tenant, flight.bytes());
@@ -322,7 +362,9 @@ impl<W> Engine<W> {
     }
 
     pub(crate) fn progress(&self, key: &SubscriptionKey) -> Option<Progress> {
-        self.backlogs.get(self.ids.get(key)?)?.progress(self.now)
+        self.backlogs
+            .get(self.ids.get(key)?)?
+            .progress(self.now, self.calendar_offset)
     }
 
     /// Deletes the backlog, but not the dead letters. Deliveries in progress continue, and their results are ignored.

@@ -1,4 +1,4 @@
-//! A seeded simulation of the engine against subscribers that are slow, limited, uneven or down.
+//! A seeded simulation of the engine against subscribers that are slow, limited, uneven or down, while the system clock jumps.
 //!
 //! Each run publishes a burst, and checks that every job runs once and none becomes a dead letter. `EUSTON_DISPATCH_SEEDS` sets
 //! the number of seeds.
@@ -136,6 +136,7 @@ impl Scenario {
             requests: 0,
             random,
         };
+        let mut clock = SmallRng::seed_from_u64(seed);
         let (began, mut responses) = (world.engine.now, BTreeMap::new());
         world.settle();
         while world.counts("a").0 > 0 {
@@ -167,6 +168,10 @@ impl Scenario {
                 };
                 world.engine.delivered(LINK, result, self.retry_after);
             }
+            world.jump(
+                clock.random_range(-3_000_000_000..3_000_000_000_i64)
+                    - world.engine.calendar_offset,
+            );
             world.wait(Duration::ZERO);
         }
         let mut events = Vec::from_iter(worker.runs.iter().map(|(event, _)| *event));

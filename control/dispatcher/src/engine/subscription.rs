@@ -52,11 +52,6 @@ impl Config {
     pub(super) fn withholds(&self, event: &Event) -> bool {
         self.controls.withheld.iter().any(|one| one.matches(event)) && !self.filter.matches(event)
     }
-
-    /// When an entry that was stored at `since` has reached the retention time.
-    pub(super) fn expiry(&self, since: u64) -> u64 {
-        since.saturating_add(millis(self.retention))
-    }
 }
 
 /// One of the queues.
@@ -71,7 +66,7 @@ pub(super) enum Lane {
 pub(crate) struct Backlog<W> {
     /// Of its record.
     pub(super) name: String,
-    /// `None` once it is deleted.
+    /// `None` once it is deleted, and for an orphan.
     pub(super) owner: Option<Owner>,
     pub(crate) events: Queue,
     pub(crate) dead_letters: Queue,
@@ -101,6 +96,10 @@ pub(crate) struct Backlog<W> {
     pub(super) paused_until: u64,
     /// When it last had a new entry.
     pub(super) used_at: u64,
+    /// See [`SubscriptionRecord::orphaned_at`].
+    pub(super) orphaned_at: Option<u64>,
+    /// [`Counts::expired`] as last logged.
+    pub(super) logged_expired: u64,
 }
 
 pub(super) struct Owner {
@@ -163,6 +162,8 @@ impl<W> Backlog<W> {
             timer: None,
             paused_until: 0,
             used_at: 0,
+            orphaned_at: None,
+            logged_expired: 0,
         }
     }
 
@@ -173,6 +174,7 @@ impl<W> Backlog<W> {
             delays: Delays::load(record.delays),
             failures: record.failures,
             sequence: record.sequence,
+            orphaned_at: record.orphaned_at,
             is_stored: true,
             ..Self::new(name, [0, 0])
         }
@@ -187,6 +189,7 @@ impl<W> Backlog<W> {
             delays: self.delays.save(files),
             can_delay,
             started_at: self.pace.started_at(),
+            orphaned_at: self.orphaned_at,
         }
     }
 
@@ -244,7 +247,7 @@ impl<W> Backlog<W> {
         self.queues().any(Queue::has_garbage)
     }
 
-    pub(super) fn progress(&self, now: u64) -> Option<Progress> {
+    pub(super) fn progress(&self, now: u64, calendar_offset: i64) -> Option<Progress> {
         let config = &self.owner.as_ref().filter(|_| self.is_stored)?.config;
         let (controls, mut progress) = (&config.controls, Progress::default());
         let active = self.events.active().0 as u64;
@@ -262,6 +265,7 @@ impl<W> Backlog<W> {
             oldest: self
                 .events
                 .oldest()
+                .map(|time| time.saturating_add_signed(calendar_offset))
                 .map(|millis| UNIX_EPOCH + Duration::from_millis(millis)),
             failures: self.failures,
             dead_letters: self.dead_letters.count(),

@@ -1,3 +1,4 @@
+mod clocks;
 mod commits;
 mod controls;
 mod shares;
@@ -12,6 +13,7 @@ use euston_events::{DELAY_ATTRIBUTE, Filter, RefusalKind};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
+use super::retention::ORPHAN_RETENTION;
 use super::world::{LINK, RETENTION, World, any, broker, event, key, number, trigger};
 use super::{Disposal, Producer};
 use crate::records::Entry;
@@ -66,7 +68,8 @@ fn simulate(seed: u64, has_crashes: bool) -> (HashMap<(String, u64), u32>, Vec<u
                 world.engine.tick();
             }
             11 => match random.random_range(0..12) {
-                0 if has_crashes => world.crash(),
+                0 if has_crashes => world.outage(random.random_range(0..2_u64) << 32),
+                7 => world.jump(random.random_range(-1 << 32..1 << 32)),
                 1 | 2 => {
                     disposal += 1;
                     world
@@ -118,7 +121,7 @@ fn simulate(seed: u64, has_crashes: bool) -> (HashMap<(String, u64), u32>, Vec<u
             world.result().unwrap();
         }
     }
-    world.wait(60 * SECOND);
+    world.wait(ORPHAN_RETENTION);
     assert_eq!(
         (world.files.len(), world.records.len()),
         (0, 2),

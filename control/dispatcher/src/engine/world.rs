@@ -13,6 +13,7 @@ use euston_events::link::{Deliver, Delivered};
 use euston_events::{Event, Filter, Refusal};
 
 use super::{Config, Engine, Lane, Output, Producer, ReadId, Settings};
+use crate::outages::Outages;
 use crate::records::Part;
 
 pub(super) const LINK: u64 = 7;
@@ -70,10 +71,15 @@ pub(super) fn number(event: &Event) -> u64 {
     event.get("id").unwrap().parse().unwrap()
 }
 
-fn load(settings: &Settings, records: &BTreeMap<String, Bytes>, now: u64) -> Engine<u64> {
+fn load(
+    settings: &Settings,
+    records: &BTreeMap<String, Bytes>,
+    now: u64,
+    outages: Outages,
+) -> Engine<u64> {
     let stored = records.clone().into_iter().collect();
     let runs = Arc::new(|_: &str, namespace: &str| namespace != "elsewhere");
-    let mut engine = Engine::load(settings, stored, runs, (now, now)).unwrap();
+    let mut engine = Engine::load(settings, stored, runs, (now, outages, now)).unwrap();
     engine.add_link(LINK, "node");
     engine
 }
@@ -93,7 +99,12 @@ impl World {
                 .collect(),
             quotas: HashMap::new(),
         };
-        let mut engine = load(&settings, &BTreeMap::new(), 1_800_000_000_000);
+        let mut engine = load(
+            &settings,
+            &BTreeMap::new(),
+            1_800_000_000_000,
+            Outages::default(),
+        );
         engine.can_delay = true;
         Self {
             engine,
@@ -108,10 +119,29 @@ impl World {
         }
     }
 
+    /// All servers stop, for this time by the clock of the first that starts.
+    pub(super) fn outage(&mut self, millis: u64) {
+        let engine = &mut self.engine;
+        engine.outages.spans.push(engine.now..engine.now + millis);
+        engine.now += millis;
+        self.crash();
+    }
+
+    /// Moves the system clock by this many milliseconds.
+    pub(super) fn jump(&mut self, by: i64) {
+        self.engine
+            .set_date(self.engine.date().saturating_add_signed(by));
+    }
+
     /// A new leader takes over, and the commit in progress is lost.
     pub(super) fn crash(&mut self) {
         self.collect();
-        self.engine = load(&self.settings, &self.records, self.engine.now + 1);
+        self.engine = load(
+            &self.settings,
+            &self.records,
+            self.engine.now + 1,
+            self.engine.outages.clone(),
+        );
         (self.commit, self.reads, self.deliveries) = Default::default();
     }
 
