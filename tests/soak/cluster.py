@@ -6,11 +6,13 @@ import json
 import os
 import re
 import shutil
+import signal
 import ssl
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -27,6 +29,8 @@ PODS = "/api/v1/namespaces/default/pods"
 FIXED_NODES = "/api/v1/nodes?labelSelector=!cloud.euston.dev/pool"
 # For the machines of a node pool.
 SPARE_HOSTS = [7, 8]
+# In seconds. They are far enough apart to tell which one a timestamp has.
+CLOCK_SKEWS = [-30 * 86400, -240, 0, 3600, 30 * 86400]
 REQUEST_ERRORS = (OSError, http.client.HTTPException)
 
 
@@ -42,6 +46,7 @@ class Machine:
     process: subprocess.Popen[bytes] | None = None
     # A load balancer's health checks would route clients away from it.
     down: bool = False
+    _log_reader: subprocess.Popen[bytes] | None = None
 
     @property
     def is_server(self) -> bool:
@@ -72,6 +77,37 @@ class Machine:
         run("mkfs.ext4", "-q", "-m", "0", image)
         run("mount", "-o", "loop,noinit_itable", image, str(self.directory))
         (self.directory / "lost+found").rmdir()
+
+    def log_pipe(self) -> int:
+        """A pipe to its log file."""
+        if self._log_reader is None:
+            with self.directory.with_suffix(".log").open("ab") as log:
+                self._log_reader = subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=log)
+        assert self._log_reader.stdin is not None
+        return self._log_reader.stdin.fileno()
+
+    @contextmanager
+    def log_blocked(self) -> Iterator[None]:
+        assert self._log_reader is not None
+        self._log_reader.send_signal(signal.SIGSTOP)
+        os.waitpid(self._log_reader.pid, os.WUNTRACED)
+        # Opened again, so that the machine's descriptor stays blocking.
+        pipe = os.open(f"/proc/self/fd/{self.log_pipe()}", os.O_WRONLY | os.O_NONBLOCK)
+        with suppress(BlockingIOError):
+            while True:
+                os.write(pipe, b" ")
+        os.close(pipe)
+        try:
+            yield
+        finally:
+            self._log_reader.send_signal(signal.SIGCONT)
+
+    def set_clock(self, skew: int) -> None:
+        """Overwrites the file in place, with a fixed length, so that no reader finds it empty."""
+        file = self.directory.with_suffix(".clock")
+        file.touch()
+        with file.open("r+") as clock:
+            clock.write(f"{skew:+012}")
 
     def slow_fsync(self, seconds: float) -> None:
         self.directory.with_suffix(".fsync").write_text(str(round(seconds * 1000)))
@@ -105,10 +141,17 @@ def is_ready(item: Any) -> bool:
 
 
 class Cluster:
-    def __init__(self, binary: Path, directory: Path, cloud: bool = False) -> None:
+    def __init__(self, binary: Path, directory: Path, cloud: bool = False, movable_clocks: bool = False) -> None:
         self.binary, self.directory = binary, directory
         names = ["s1", "s2", "s3", "w1", "w2"]
         self.machines = [Machine(name, host, directory / name) for host, name in enumerate(names, 2)]
+        self._libraries = [f"{directory}/slow_fsync.so"]
+        if movable_clocks:
+            if (library := next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)) is None:
+                raise Failure("libfaketime is not installed")
+            self._libraries.append(str(library))
+            for machine in self.machines:
+                machine.set_clock(0)
         self.servers = self.machines[:3]
         self.with_own_disk = self.servers[1]
         self.with_own_disk.mount_disk()
@@ -161,12 +204,15 @@ class Cluster:
             command += ["--join" if machine.is_server else "--server", url, "--token", f"{self.directory}/{role}-token"]
         environment = {
             **os.environ,
-            "LD_PRELOAD": f"{self.directory}/slow_fsync.so",
+            "LD_PRELOAD": " ".join(self._libraries),
+            "FAKETIME_TIMESTAMP_FILE": str(machine.directory.with_suffix(".clock")),
+            "FAKETIME_CACHE_DURATION": "1",
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            "NO_FAKE_STAT": "1",
             "FSYNC_DELAY_FILE": str(machine.directory.with_suffix(".fsync")),
         }
-        with machine.directory.with_suffix(".log").open("ab") as log:
-            command = [*self.network.enter(machine.host), *command]
-            machine.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
+        command, log = [*self.network.enter(machine.host), *command], machine.log_pipe()
+        machine.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
 
     def request(self, server: Machine, method: str, path: str, body: object = None, headers: dict[str, str] | None = None) -> tuple[int, Any]:
         connection = http.client.HTTPSConnection(address(server.host), 6443, timeout=20, context=self._tls)

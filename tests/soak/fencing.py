@@ -3,10 +3,11 @@
 import threading
 from collections import defaultdict, deque
 from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TextIO
 
-from cluster import Failure
+from cluster import CLOCK_SKEWS, Failure
 
 # A process that is paused between a guest's write and its timestamp logs that one line late.
 LATE_LINES_MAX = 1
@@ -20,6 +21,13 @@ class Instance:
     last: deque[str] = field(default_factory=lambda: deque(maxlen=LATE_LINES_MAX + 1))
 
 
+def without_skew(timestamp: str) -> str:
+    """Corrects the timestamp of a line that a node has just written."""
+    written, now = datetime.fromisoformat(timestamp), datetime.now(UTC)
+    true = min((written - timedelta(seconds=skew) for skew in CLOCK_SKEWS), key=lambda time: abs(time - now))
+    return f"{true:%Y-%m-%dT%H:%M:%S}{timestamp[19:]}"
+
+
 class Fencing:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -28,6 +36,10 @@ class Fencing:
         # By the pod's directory, NAMESPACE_NAME_UID.
         self._instances: dict[str, Instance] = defaultdict(Instance)
         self._lock = threading.Lock()
+        # The lines that exist at first are old, and precede all faults.
+        self._is_current = False
+        self._read()
+        self._is_current = True
         threading.Thread(target=self._follow, daemon=True).start()
 
     def check(self) -> int:
@@ -64,5 +76,6 @@ class Fencing:
             for line in file.readlines():
                 timestamp, _, rest = line.partition(" ")
                 if rest.startswith("stdout") and timestamp.endswith("Z") and len(timestamp) == 30:
+                    timestamp = without_skew(timestamp) if self._is_current else timestamp
                     instance.first = instance.first or timestamp
                     instance.last.append(timestamp)

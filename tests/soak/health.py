@@ -67,6 +67,10 @@ class Health:
             and (problem["kind"], problem["name"]) != ("Trigger", "held")
         ]
 
+    def subjects(self, reason: str) -> list[str]:
+        """The names of what has a problem with this reason."""
+        return [problem["name"] for problem in self._status()["problems"] if problem["reason"] == reason]
+
     def objection(self, machine: Machine) -> str | None:
         """Why `--can-stop` says no. Nodes are not drained, so an application's only pod does not count."""
         report = self._status("--can-stop", machine.name)

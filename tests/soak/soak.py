@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Runs three servers and two agents under load and random faults. Needs root, iproute2, pkill, mkfs.ext4 and a C compiler.
+"""Runs three servers and two agents under load and random faults. Needs root, iproute2, pkill, mkfs.ext4, libfaketime and a C compiler.
 
-Fails if an acknowledged write, an accepted event or an application's data is lost, a database returns stale or inconsistent rows, a
+Fails if an acknowledged write, an accepted event, or retained or live data is lost, a database returns stale or inconsistent rows, a
 StatefulSet pod runs twice, a bare pod is destroyed, a process exits, or the cluster does not recover from a fault or a recovery
 procedure, or `euston status` contradicts what applications experience. Reports failed requests and needless pod replacements.
 """
@@ -24,6 +24,7 @@ from event_load import Events
 from fencing import Fencing
 from greedy import Greedy
 from health import PROBES, Health
+from host import HostFaults
 from load import Load, remove_from_rotation
 from network import DROP, isolate
 from runbooks import Runbooks
@@ -139,7 +140,7 @@ class Faults:
 
 def soak(binary: Path, directory: Path, minutes: float | None, seed: int, only: list[str], has_greedy: bool) -> None:
     """Without `minutes`, each fault occurs once."""
-    cluster = Cluster(binary, directory, cloud=True)
+    cluster = Cluster(binary, directory, cloud=True, movable_clocks=True)
     applications = deploy(cluster)
     bank, events = Bank(cluster), Events(cluster)
     greedy = Greedy(cluster) if has_greedy else None
@@ -148,6 +149,7 @@ def soak(binary: Path, directory: Path, minutes: float | None, seed: int, only: 
     rounds = faults.all() | Runbooks(cluster, load, applications[0], bank, events, dice).all()
     health = Health(cluster, binary, list(PROBES))
     rounds |= StorageFaults(cluster, health, load, bank, dice).all()
+    rounds |= HostFaults(cluster, health, dice).all()
     rounds |= events.releases.all()
     if greedy is not None:
         rounds["greedy"] = greedy.round
