@@ -3,6 +3,7 @@
 mod backup;
 mod balancer;
 mod certificates;
+mod clocks;
 mod cloud;
 mod code;
 mod comeback;

@@ -20,6 +20,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A server has lacked images for 30 minutes."
+      - alert: EustonClockSkew
+        expr: max by (reason) (euston_health_problems{reason="ClockSkew"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A machine's clock differs from the others, or has jumped."
       - alert: EustonServerDown
         expr: up{job="euston-servers"} == 0
         for: 2m

@@ -22,7 +22,7 @@ use crate::source::Source;
 use crate::transfer;
 use crate::transfer::Depth;
 
-/// The longest time between two looks at the wall clock.
+/// The longest time between two looks at the clock.
 const CLOCK_CHECK: Duration = Duration::from_secs(30);
 /// The longest pause after a failure.
 const RETRY: Duration = Duration::from_secs(60);
@@ -201,7 +201,7 @@ impl Schedule {
         let delay = self.follower_delay();
         let newest = self.metrics.newest.get();
         // A negative age means that the clock was set back.
-        let age = u64::try_from(Timestamp::now().as_second() - newest).map(Duration::from_secs);
+        let age = u64::try_from(euston_clock::now().as_second() - newest).map(Duration::from_secs);
         newest == 0 || !age.is_ok_and(|age| age < self.options.interval.saturating_add(delay))
     }
 
@@ -228,7 +228,7 @@ impl Schedule {
         }
         let recipients = &self.options.recipients;
         let name = Name {
-            time: Timestamp::now(),
+            time: euston_clock::now(),
             origin: cluster,
             is_encrypted: !recipients.is_empty(),
         };
@@ -252,22 +252,24 @@ impl Schedule {
     }
 
     async fn apply_retention(&self, location: &Location) -> anyhow::Result<()> {
-        let own = self.list(location).await?;
-        for old in selection::expired(&own, self.options.keep) {
+        let (all, now) = (self.list(location).await?, euston_clock::now());
+        let age = |time| euston_clock::known_age(time, now);
+        let (own, keep) = retention(all, self.options.keep, self.options.interval, age);
+        for old in selection::expired(&own, keep) {
             let deleted = catalog::delete(location, old).await;
             deleted.with_context(|| format!("cannot delete the old backup {}", old.name))?;
         }
         location.delete_partial().await
     }
 
-    /// This cluster's scheduled archives, oldest first. Records the newest.
+    /// This cluster's scheduled archives, by name. Records the newest that is not dated in the future.
     async fn list(&self, location: &Location) -> anyhow::Result<Vec<Listed>> {
         let cluster = self.source.cluster_id();
         let all = catalog::list(location, &Identities::default(), |name| {
             name.origin == cluster
         })
         .await?;
-        let own = selection::scheduled(all, &cluster, Timestamp::now());
+        let own = selection::scheduled(all.clone(), &cluster, euston_clock::now());
         let newest = own.last();
         let status = ScheduleStatus {
             interval: self.options.interval,
@@ -284,6 +286,73 @@ impl Schedule {
             .damaged
             .set(status.damaged_databases.try_into()?);
         self.status.send_replace(status);
-        Ok(own)
+        Ok(all)
+    }
+}
+
+/// The archives of known age in the order in which they were taken, and how many to keep. One that a jump of the clock has
+/// caused is kept in addition, so that it displaces no other.
+fn retention(
+    all: Vec<Listed>,
+    keep: usize,
+    interval: Duration,
+    age: impl Fn(Timestamp) -> Option<Duration>,
+) -> (Vec<Listed>, usize) {
+    let mut aged = Vec::from_iter(
+        all.into_iter()
+            .filter_map(|one| Some((age(one.name.time)?, one))),
+    );
+    aged.sort_by_key(|(age, _)| std::cmp::Reverse(*age));
+    let is_early = |pair: &&[(Duration, Listed)]| {
+        let (passed, dated) = (
+            pair[0].0 - pair[1].0,
+            pair[1].1.name.time.duration_since(pair[0].1.name.time),
+        );
+        passed < interval
+            && dated.unsigned_abs().abs_diff(passed) > euston_clock::TOLERANCE.unsigned_abs()
+    };
+    let early = aged.windows(2).rev().take(keep).filter(is_early).count();
+    (
+        aged.into_iter().map(|(_, one)| one).collect(),
+        keep.saturating_add(early),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each archive has the hour in its name and its true age in hours. Two are kept, ten hours apart.
+    #[track_caller]
+    fn check(archives: &[(i64, u64)], expect: &[i64]) {
+        let hour = |time: Timestamp| time.as_second() / 3600;
+        let listed = archives.iter().map(|(hour, _)| Listed {
+            name: Name {
+                time: Timestamp::from_second(hour * 3600).unwrap(),
+                origin: "a".to_owned(),
+                is_encrypted: false,
+            },
+            bytes: 0,
+            cluster: None,
+            missing: Default::default(),
+        });
+        let age = |time| {
+            let found = archives.iter().find(|one| one.0 == hour(time));
+            found.map(|one| Duration::from_secs(one.1 * 3600))
+        };
+        let (own, keep) = retention(listed.collect(), 2, Duration::from_secs(36_000), age);
+        let expired = selection::expired(&own, keep).into_iter();
+        assert_eq!(
+            Vec::from_iter(expired.map(|one| hour(one.name.time))),
+            expect
+        );
+    }
+
+    #[test]
+    fn an_archive_from_a_wrong_clock_displaces_none_and_expires_in_its_turn() {
+        check(&[(10, 20), (20, 10), (30, 0)], &[10]);
+        check(&[(10, 11), (20, 1), (900, 0)], &[]);
+        check(&[(1, 0), (10, 11), (20, 1)], &[]);
+        check(&[(30, 20), (40, 10), (50, 0), (900, 29)], &[30, 900]);
     }
 }

@@ -245,7 +245,7 @@ impl Live {
 #[async_trait]
 impl Cluster for Live {
     fn now(&self) -> Timestamp {
-        Timestamp::now()
+        euston_clock::now()
     }
 
     async fn changed(&self) {

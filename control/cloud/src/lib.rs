@@ -19,6 +19,7 @@
 mod api;
 pub mod autoscaler;
 mod balancers;
+mod clock;
 mod controller;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]

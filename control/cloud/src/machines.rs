@@ -106,7 +106,7 @@ pub(crate) fn gone(
             && listing
                 .missing_since
                 .get(id)
-                .is_some_and(|since| listing.at.duration_since(*since) >= MISSING_GRACE);
+                .is_some_and(|since| crate::clock::age(*since, listing.at) >= MISSING_GRACE);
         if let Some(doubt) = doubt.filter(|_| is_missing) {
             let message = format!(
                 "The provider's listing omits {id}, but {doubt}. Delete this Node if its machine is gone"
@@ -223,7 +223,7 @@ pub(crate) fn advance(
                 Cause::Failed(format!("the provider cannot create it: {error}"))
             }
             _ if is_terminated => Cause::Failed("its instance ended before it joined".to_owned()),
-            _ if observed.now.duration_since(machine.since) >= observed.join_timeout => {
+            _ if crate::clock::age(machine.since, observed.now) >= observed.join_timeout => {
                 Cause::Failed(format!(
                     "it did not join within {:#}",
                     observed.join_timeout

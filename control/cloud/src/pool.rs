@@ -190,6 +190,8 @@ impl NodePool {
             .backoff
             .as_ref()
             .filter(|backoff| now < backoff.until)
+            // A later end was dated by a clock that has since been set back.
+            .filter(|backoff| backoff.until.duration_since(now).unsigned_abs() <= 2 * BACKOFF_MAX)
     }
 
     /// Records a failed creation. The failures of one batch count once.

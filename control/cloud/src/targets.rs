@@ -99,8 +99,8 @@ impl Departure {
     pub(crate) fn is_complete(&self, delay: SignedDuration, now: Timestamp) -> bool {
         match self {
             Self::NoLoadBalancers => true,
-            Self::Registered { since, .. } => now.duration_since(*since) >= REMOVAL_TIMEOUT,
-            Self::Removed { at } => now.duration_since(*at) >= delay,
+            Self::Registered { since, .. } => crate::clock::age(*since, now) >= REMOVAL_TIMEOUT,
+            Self::Removed { at } => crate::clock::age(*at, now) >= delay,
         }
     }
 }

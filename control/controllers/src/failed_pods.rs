@@ -63,7 +63,7 @@ impl FailedPodBackoff {
                 count: 0,
                 at: now,
             });
-        let since = |at: Timestamp| Duration::try_from(now.duration_since(at)).unwrap_or_default();
+        let since = |at: Timestamp| crate::clock::age(at, now);
         if entry.uid != uid {
             if since(entry.at) > entry.delay() + FORGIVEN {
                 entry.count = 0;

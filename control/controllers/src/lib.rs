@@ -184,15 +184,13 @@ async fn run_until_shutdown(
 ) -> Result<(), Error> {
     options.validate()?;
     let mut controllers = JoinSet::new();
-    let clock = Clock::default();
-    let shared = prepare(&mut controllers, client, pods, options, clock, shutdown).await;
+    let shared = prepare(&mut controllers, client, pods, options, shutdown).await;
     let Some(shared) = shared else {
         // Only a shutdown stops an informer.
         return Ok(());
     };
     spawn_workloads(&mut controllers, &shared, &environment);
     let of = |controller| shared.of(controller, &environment);
-    controllers.spawn(cronjob::run(of("cronjob")));
     controllers.spawn(autoscaler::run(of("horizontal-pod-autoscaler")));
     controllers.spawn(endpointslice::run(of("endpoints")));
     controllers.spawn(loadbalancer::run(
@@ -237,7 +235,6 @@ async fn prepare(
     client: Client,
     pods: Informer<Pod>,
     options: Options,
-    clock: Clock,
     shutdown: CancellationToken,
 ) -> Option<Arc<Shared>> {
     let informers = Informers::start(&client, pods, &shutdown);
@@ -257,7 +254,7 @@ async fn prepare(
         informers: Arc::new(informers),
         options,
         shutdown,
-        clock,
+        clock: Clock,
         namespaces_to_empty: WorkQueue::new(NAMESPACE_RETRY),
         nodes_to_judge,
         wakeups: demand::Wakeups::default(),
@@ -274,6 +271,7 @@ fn spawn_workloads(controllers: &mut JoinSet<()>, shared: &Shared, environment: 
     controllers.spawn(statefulset::run(of("statefulset")));
     controllers.spawn(daemonset::run(of("daemonset")));
     controllers.spawn(job::run(of("job")));
+    controllers.spawn(cronjob::run(of("cronjob")));
     controllers.spawn(disruption::run(of("disruption")));
     controllers.spawn(reload::run(of("config-reload")));
 }

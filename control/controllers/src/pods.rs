@@ -29,7 +29,7 @@ pub(crate) fn disruption_note(
 ) -> Patch<Value> {
     let mut status = json!({ "conditions": [{
         "type": "DisruptionTarget", "status": "True", "reason": reason, "message": message,
-        "lastTransitionTime": whole_seconds(Timestamp::now()),
+        "lastTransitionTime": whole_seconds(crate::clock::Clock.now()),
     }] });
     if let Some(phase) = phase {
         status["phase"] = phase.into();
@@ -137,8 +137,7 @@ pub(crate) fn availability(pod: &Pod, min_ready_seconds: i32, now: Timestamp) ->
     let Some(since) = &ready.last_transition_time else {
         return Availability::No;
     };
-    // A clock that runs behind the one that stamped the time counts as no time passed.
-    let passed = Duration::try_from(now.duration_since(since.0)).unwrap_or_default();
+    let passed = crate::clock::waited(since.0, now);
     match Duration::from_secs(wait).saturating_sub(passed) {
         Duration::ZERO => Availability::Yes,
         left => Availability::In(left),

@@ -229,6 +229,7 @@ tests:
       - {series: 'euston_health_problems{instance="s1",level="failure",reason="DataDamaged",scope="namespace"}', values: 1x60}
       - {series: 'euston_health_problems{instance="s1",level="failure",reason="Unavailable",scope="namespace"}', values: 1x60}
       - {series: 'euston_health_problems{instance="s1",level="warning",reason="ImagesMissing",scope="cluster"}', values: 1x60}
+      - {series: 'euston_health_problems{instance="s1",level="warning",reason="ClockSkew",scope="cluster"}', values: 1x60}
       - {series: 'euston_health_problems{instance="s1",level="warning",reason="Degraded",scope="namespace"}', values: 1x60}
     promql_expr_test:
       - expr: count by (reason) (ALERTS{alertname="EustonClusterFailure", alertstate="firing"})
@@ -240,3 +241,6 @@ tests:
       - expr: count by (reason) (ALERTS{alertname="EustonImagesMissing", alertstate="firing"})
         eval_time: 1h
         exp_samples: [{labels: '{reason="ImagesMissing"}', value: 1}]
+      - expr: count by (reason) (ALERTS{alertname="EustonClockSkew", alertstate="firing"})
+        eval_time: 1h
+        exp_samples: [{labels: '{reason="ClockSkew"}', value: 1}]

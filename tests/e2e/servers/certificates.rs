@@ -1,6 +1,6 @@
 //! Certificate renewal and rotation.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use euston_tests::wait::until;
@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::{Machine, Site, available, client, config_map, deployment};
 use crate::cluster::{Cluster, binary, finish, guest};
+use crate::harness::clock::MovableClock;
 use crate::web::{get_once, node_port};
 
 fn stderr(output: &Output) -> String {
@@ -39,30 +40,13 @@ fn leaves<'a>(check: &'a Value, field: &str) -> Vec<&'a str> {
 /// Processes whose wall clock is the real one plus the offset in a file.
 struct FakeClock<'a> {
     site: &'a Site,
-    library: PathBuf,
+    wall: MovableClock,
 }
 
-impl<'a> FakeClock<'a> {
-    fn new(site: &'a Site) -> Option<Self> {
-        let architecture = std::env::consts::ARCH;
-        let library = format!("/usr/lib/{architecture}-linux-gnu/faketime/libfaketimeMT.so.1");
-        let library = Some(PathBuf::from(library)).filter(|file| file.exists())?;
-        let clock = Self { site, library };
-        clock.set("+0d");
-        Some(clock)
-    }
-
-    fn set(&self, offset: &str) {
-        std::fs::write(self.site.data("clock.new"), offset).unwrap();
-        std::fs::rename(self.site.data("clock.new"), self.site.data("clock")).unwrap();
-    }
-
+impl FakeClock<'_> {
     fn euston(&self, args: &[&str]) -> Command {
         let mut command = Command::new(binary());
-        command.args(args).env("LD_PRELOAD", &self.library);
-        command.env("FAKETIME_TIMESTAMP_FILE", self.site.data("clock"));
-        command.env("FAKETIME_CACHE_DURATION", "1");
-        command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+        self.wall.apply(command.args(args));
         command.env("KUBECONFIG", self.site.kubeconfig("s1"));
         command
     }
@@ -94,9 +78,10 @@ impl<'a> FakeClock<'a> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_recovers_when_the_clock_jumps_past_every_expiry() {
     let site = Site::new();
-    let Some(clock) = FakeClock::new(&site) else {
-        return test_support::missing("Debian's package libfaketime");
+    let Some(wall) = MovableClock::new(site.data("clock")) else {
+        return;
     };
+    let clock = FakeClock { site: &site, wall };
     let url = site.url(1);
     let [for_server, for_agent] =
         ["server", "agent"].map(|role| site.token(role).display().to_string());
@@ -113,7 +98,7 @@ async fn a_cluster_recovers_when_the_clock_jumps_past_every_expiry() {
     // s1 and w1 keep running. s2 and w2 are switched off, so all their connections are new afterwards.
     s2.kill();
     w2.kill();
-    clock.set("+400d");
+    clock.wall.set("+400d");
     let offline = clock
         .euston(&["certificate", "check", "--data-dir"])
         .arg(site.data("w2"))

@@ -95,7 +95,7 @@ struct Plain {
 }
 
 fn now() -> i64 {
-    jiff::Timestamp::now().as_second()
+    euston_clock::now().as_second()
 }
 
 impl Tokens {
@@ -268,7 +268,7 @@ impl Tokens {
         let plain: Plain = serde_json::from_slice(&entry.value).ok()?;
         let ended = |time: &str| {
             let end: jiff::Timestamp = time.parse().ok()?;
-            Some(end <= jiff::Timestamp::now())
+            Some(end <= euston_clock::now())
         };
         bootstrap::user(
             (id, secret),

@@ -151,7 +151,7 @@ async fn note(
     remote: &Remote,
     state: &State,
 ) -> Result<()> {
-    let now = whole_seconds(jiff::Timestamp::now());
+    let now = whole_seconds(euston_clock::now());
     let key = ObjectKey::new(None, &remote.name);
     let options = WriteOptions::default();
     let noted = registry.update(

@@ -29,6 +29,8 @@ pub(super) struct LogFile {
     path: Option<PathBuf>,
     size: u64,
     rotation: Rotation,
+    /// Pruning waits for the first line, because the log is opened before the cluster time is known.
+    is_pruned: bool,
 }
 
 impl LogFile {
@@ -44,15 +46,15 @@ impl LogFile {
         };
         let metadata = file.metadata()?;
         let path = (!is_stdout && metadata.is_file()).then(|| path.to_owned());
-        if let Some(path) = &path {
+        if path.is_some() {
             file.set_permissions(Permissions::from_mode(0o600))?;
-            prune(path, rotation, Timestamp::now());
         }
         Ok(LogFile {
             file,
             path,
             size: metadata.len(),
             rotation,
+            is_pruned: false,
         })
     }
 
@@ -61,6 +63,11 @@ impl LogFile {
         let limit = self.rotation.size_bytes_max;
         if limit > 0 && self.size > 0 && self.size + line.len() as u64 > limit {
             self.rotate(now)?;
+        }
+        if !std::mem::replace(&mut self.is_pruned, true)
+            && let Some(path) = &self.path
+        {
+            prune(path, self.rotation, now);
         }
         if let Err(error) = self.file.write_all(line) {
             // A full disk can leave part of the line. The file may also have been truncated by another program.
@@ -124,11 +131,13 @@ fn prune(path: &Path, rotation: Rotation, now: Timestamp) {
             Some((TimeZone::UTC.to_timestamp(time).ok()?, entry.path()))
         })
         .collect();
-    backups.sort();
+    backups
+        .sort_by_cached_key(|(time, _)| (std::cmp::Reverse(euston_clock::age(*time, now)), *time));
     let age_max = SignedDuration::from_hours(24 * i64::from(rotation.age_days_max));
     for (newer, (time, backup)) in backups.iter().rev().enumerate() {
         let surplus = rotation.backups_max > 0 && newer >= rotation.backups_max;
-        let expired = rotation.age_days_max > 0 && now.duration_since(*time) > age_max;
+        let expired =
+            rotation.age_days_max > 0 && euston_clock::age(*time, now) > age_max.unsigned_abs();
         if (surplus || expired)
             && let Err(error) = fs::remove_file(backup)
         {

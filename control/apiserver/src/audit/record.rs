@@ -8,7 +8,6 @@ use axum::extract::ConnectInfo;
 use euston_access::{RequestAttributes, User};
 use euston_model::error::ApiError;
 use http::request::Parts;
-use jiff::Timestamp;
 use k8s_openapi::api::authentication::v1::UserInfo;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 use parking_lot::Mutex;
@@ -292,7 +291,7 @@ fn user_info(user: &User) -> UserInfo {
 }
 
 fn now() -> String {
-    format!("{:.6}", Timestamp::now())
+    format!("{:.6}", euston_clock::now())
 }
 
 fn cut(text: &str, bytes_max: usize) -> String {

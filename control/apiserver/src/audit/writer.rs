@@ -100,7 +100,7 @@ fn write(shared: &Shared, mut file: LogFile) {
             return;
         }
         for line in &lines {
-            let result = file.append(line, jiff::Timestamp::now());
+            let result = file.append(line, euston_clock::now());
             if let (Err(error), false) = (&result, failing) {
                 tracing::error!(%error, "failed to write the audit log; dropping events until a write succeeds");
             }

@@ -107,7 +107,7 @@ async fn report_dangling(registry: &Registry) {
             status: Some(status.to_owned()),
             reason: Some(reason.to_owned()),
             message,
-            last_transition_time: Some(Time(jiff::Timestamp::now())),
+            last_transition_time: Some(Time(euston_clock::now())),
         });
         writes.push(write(registry, SCHEMAS, Part::Status, Box::new(schema)));
     }

@@ -96,7 +96,7 @@ async fn look(
             known.insert(name.to_owned(), (entry.revision, definition));
         }
     }
-    let now = whole_seconds(jiff::Timestamp::now());
+    let now = whole_seconds(euston_clock::now());
     let mut done = true;
     for entry in snapshot.values() {
         let Some((_, definition)) = known.get(entry.name()) else {

@@ -29,7 +29,7 @@ const HISTORY: Duration = Duration::from_secs(300);
 const COMPACT_EVERY: Duration = Duration::from_secs(60);
 
 /// How long events are kept (kube-apiserver's `event-ttl`).
-const EVENT_TTL_SECONDS: i64 = 3600;
+const EVENT_TTL: Duration = Duration::from_secs(3600);
 const EVENTS_EVERY: Duration = Duration::from_secs(60);
 
 /// How often expired entries of buckets are removed. Until then they count towards the quota.
@@ -163,11 +163,11 @@ async fn recount(registry: &Registry, resource: Resource<'_>, shutdown: &Cancell
 
 /// Deletes the events that are too old.
 async fn expire(registry: &Registry, resource: Resource<'_>, shutdown: &CancellationToken) {
-    let limit = Timestamp::now().as_second() - EVENT_TTL_SECONDS;
+    let now = euston_clock::now();
     let snapshot = resource.cache.snapshot();
     let old: Vec<ObjectKey> = snapshot
         .iter()
-        .filter(|(_, entry)| last_seen(resource, entry).is_some_and(|at| at < limit))
+        .filter(|(_, entry)| age(resource, entry, now).is_some_and(|age| age > EVENT_TTL))
         .map(|(key, _)| key.clone())
         .collect();
     for key in old {
@@ -184,8 +184,8 @@ async fn expire(registry: &Registry, resource: Resource<'_>, shutdown: &Cancella
     }
 }
 
-/// When an event was last written, in seconds since 1970.
-fn last_seen(resource: Resource<'_>, entry: &Entry) -> Option<i64> {
+/// The time since an event was last written. Future times from its reporter's clock are ignored.
+fn age(resource: Resource<'_>, entry: &Entry, now: Timestamp) -> Option<Duration> {
     let object = resource.kind.rules.decode_stored(&entry.value).ok()?;
     let event = object
         .as_any()
@@ -200,5 +200,8 @@ fn last_seen(resource: Resource<'_>, entry: &Entry) -> Option<i64> {
         event.event_time.as_ref().map(|t| t.0),
         event.metadata.creation_timestamp.as_ref().map(|t| t.0),
     ];
-    times.into_iter().flatten().max().map(Timestamp::as_second)
+    let times = times.into_iter().flatten();
+    times
+        .filter_map(|at| euston_clock::known_age(at, now))
+        .min()
 }

@@ -17,7 +17,7 @@ const GENERATED_BASE_MAX: usize = 63 - SUFFIX_LENGTH;
 
 /// Now, in whole seconds, as Kubernetes writes times.
 pub fn now() -> Time {
-    euston_api::time::whole_seconds(jiff::Timestamp::now())
+    euston_api::time::whole_seconds(euston_clock::now())
 }
 
 /// `base` and five random characters.

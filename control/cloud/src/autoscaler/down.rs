@@ -69,7 +69,7 @@ pub(super) fn continue_drains(world: &mut World<'_>) {
             };
             let (pods, age) = (
                 remaining(world, node),
-                input.now.duration_since(machine.since),
+                crate::clock::age(machine.since, input.now),
             );
             let volumes = volumes.get_or_insert_with(|| volumes_by_node(world));
             // A budget that this drain has used up recovers, so the Eviction API alone enforces budgets.
@@ -271,7 +271,7 @@ fn candidates<'a>(world: &mut World<'a>, relieving: bool) -> Vec<Candidate<'a>> 
                 && nodes::ready_since(node).is_some_and(|(ready, since)| {
                     !ready
                         && since.is_some_and(|since| {
-                            input.now.duration_since(since) >= NOT_READY_TIMEOUT
+                            crate::clock::age(since, input.now) >= NOT_READY_TIMEOUT
                         })
                 });
             let is_idle = input
@@ -290,8 +290,8 @@ fn candidates<'a>(world: &mut World<'a>, relieving: bool) -> Vec<Candidate<'a>> 
                     .copied()
                     .unwrap_or(input.now);
                 world.plan.underused_since.insert(name.to_owned(), since);
-                is_due =
-                    !relieving && input.now.duration_since(since) >= pool.spec.scale_down_delay();
+                is_due = !relieving
+                    && crate::clock::age(since, input.now) >= pool.spec.scale_down_delay();
             }
             if is_due || is_broken || is_too_large {
                 candidates.push(Candidate {

@@ -84,7 +84,7 @@ impl<'a> World<'a> {
     /// Whether the machine will accept pods soon, and does not yet.
     pub(super) fn is_upcoming(&self, machine: &Machine) -> bool {
         // The informer may not show yet what made another leader record it as `Running`.
-        let is_new = self.input.now.duration_since(machine.since) < INFORMER_LAG_MAX;
+        let is_new = crate::clock::age(machine.since, self.input.now) < INFORMER_LAG_MAX;
         let is_starting = match self.node(&machine.name) {
             Some(node) if nodes::is_ready(node) => !nodes::is_usable(node),
             node => is_new && node.is_none_or(|node| !nodes::is_initialized(node)),

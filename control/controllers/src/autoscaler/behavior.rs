@@ -143,7 +143,7 @@ impl Memory {
 }
 
 fn is_within(at: Timestamp, window: Duration, now: Timestamp) -> bool {
-    Duration::try_from(now.duration_since(at)).is_ok_and(|passed| passed < window)
+    crate::clock::age(at, now) < window
 }
 
 /// A stabilized and rate-limited recommendation, with Kubernetes' reason and message for the

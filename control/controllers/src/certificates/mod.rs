@@ -81,7 +81,11 @@ impl Reconcile for Certificates {
         };
         let text = String::from_utf8_lossy(&request.spec.request.0).into_owned();
         let subject = self.signer.subject(&text);
-        let now = Timestamp::now();
+        let (created, now) = (
+            request.metadata.creation_timestamp.as_ref(),
+            self.shared.clock.now(),
+        );
+        let now = created.map_or(now, |at| crate::clock::without_jumps(at.0, now));
         let mut next = CertificateSigningRequest::clone(&request);
         match plan(&request, &subject, now) {
             Step::Wait(until) => Ok(until_then(until, now)),

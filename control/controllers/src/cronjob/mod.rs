@@ -55,7 +55,16 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         status_written: WriteFence::default(),
         shared: shared.clone(),
     };
-    run_controller("cronjob", queue, WORKERS, &shared, controller).await;
+    let enqueue_all = || {
+        for cron in shared.informers.cron_jobs.list() {
+            queue.add(ObjectKey::of(&cron.metadata));
+        }
+    };
+    tokio::select! {
+        biased;
+        () = run_controller("cronjob", queue.clone(), WORKERS, &shared, controller) => {}
+        () = shared.clock.on_jump(enqueue_all) => {}
+    }
 }
 
 impl Reconcile for Controller {

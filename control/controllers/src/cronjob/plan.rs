@@ -14,6 +14,7 @@ use k8s_openapi::api::batch::v1::{CronJob, CronJobStatus, Job};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
 use crate::claim::controller_reference;
+use crate::clock::SETBACK_SECONDS_MAX;
 use crate::job::{finished, held};
 
 /// The annotation that holds a Job's scheduled time.
@@ -42,11 +43,11 @@ pub(super) fn plan(cron: &CronJob, jobs: &[Arc<Job>], now: Timestamp) -> Plan {
         status: cron.status.clone().unwrap_or_default(),
         ..Plan::default()
     };
-    take_stock(&mut plan, jobs);
+    take_stock(&mut plan, jobs, now);
     if cron.metadata.deletion_timestamp.is_some() {
         return plan;
     }
-    thin_out(&mut plan, cron, jobs);
+    thin_out(&mut plan, cron, jobs, now);
     if cron.spec.suspend != Some(true)
         && let Some((schedule, zone)) = schedule(cron, &mut plan.news)
     {
@@ -57,7 +58,7 @@ pub(super) fn plan(cron: &CronJob, jobs: &[Arc<Job>], now: Timestamp) -> Plan {
 
 /// Derives the active list and the last schedule and success times from the Jobs. Each Job records
 /// its scheduled time, so one that was created just before a crash is not started again.
-fn take_stock(plan: &mut Plan, jobs: &[Arc<Job>]) {
+fn take_stock(plan: &mut Plan, jobs: &[Arc<Job>], now: Timestamp) {
     let status = &mut plan.status;
     let before = status.active.take().unwrap_or_default();
     let uid = |job: &Job| job.metadata.uid.clone();
@@ -74,7 +75,8 @@ fn take_stock(plan: &mut Plan, jobs: &[Arc<Job>]) {
         let listed = before.iter().find(|listed| listed.uid == uid(job));
         let scheduled = scheduled_for(job);
         let name = job.metadata.name.as_deref().unwrap_or_default();
-        status.last_schedule_time = status.last_schedule_time.take().max(scheduled.map(Time));
+        let past = scheduled.filter(|time| !is_future(*time, now));
+        status.last_schedule_time = status.last_schedule_time.take().max(past.map(Time));
         if let Some(end) = finished(job) {
             if listed.is_some() {
                 let message = format!("Saw completed job: {name}, condition: {}", end.type_);
@@ -85,7 +87,9 @@ fn take_stock(plan: &mut Plan, jobs: &[Arc<Job>]) {
                 .status
                 .as_ref()
                 .and_then(|status| status.completion_time.clone());
-            status.last_successful_time = status.last_successful_time.take().max(done);
+            let times = status.last_successful_time.take().into_iter().chain(done);
+            status.last_successful_time =
+                times.max_by_key(|time| (!is_future(time.0, now), time.0));
         } else if let Some(listed) = listed {
             active.push(listed.clone());
         } else if scheduled.is_some() {
@@ -97,13 +101,18 @@ fn take_stock(plan: &mut Plan, jobs: &[Arc<Job>]) {
     status.active = Some(active).filter(|active| !active.is_empty());
 }
 
+/// Whether the clock was set back since it showed `time`.
+fn is_future(time: Timestamp, now: Timestamp) -> bool {
+    time.as_second() > now.as_second() + SETBACK_SECONDS_MAX
+}
+
 fn scheduled_for(job: &Job) -> Option<Timestamp> {
     let annotation = job.metadata.annotations.as_ref()?.get(SCHEDULED)?;
     annotation.parse().ok()
 }
 
 /// Deletes the oldest finished Jobs beyond the history limits.
-fn thin_out(plan: &mut Plan, cron: &CronJob, jobs: &[Arc<Job>]) {
+fn thin_out(plan: &mut Plan, cron: &CronJob, jobs: &[Arc<Job>], now: Timestamp) {
     let spec = &cron.spec;
     for (type_, limit) in [
         ("Complete", spec.successful_jobs_history_limit),
@@ -121,7 +130,8 @@ fn thin_out(plan: &mut Plan, cron: &CronJob, jobs: &[Arc<Job>]) {
                 .status
                 .as_ref()
                 .and_then(|status| status.start_time.clone());
-            (start.is_none(), start, job.metadata.name.clone())
+            let age = start.as_ref().map(|time| crate::clock::age(time.0, now));
+            (std::cmp::Reverse(age), start, job.metadata.name.clone())
         });
         let surplus = ended.len().saturating_sub(limit);
         plan.delete.extend(ended.into_iter().take(surplus).cloned());
@@ -170,6 +180,10 @@ fn decide(
     let created = cron.metadata.creation_timestamp.as_ref().map(|time| time.0);
     let last = plan.status.last_schedule_time.as_ref().map(|time| time.0);
     let mut since = last.or(created).unwrap_or(now);
+    if is_future(since, now) {
+        // Which earlier times have run is unknown, so only one that has just come is due.
+        since = now - SignedDuration::from_secs(SETBACK_SECONDS_MAX);
+    }
     if let Some(seconds) = cron.spec.starting_deadline_seconds {
         let earliest = now.checked_sub(SignedDuration::from_secs(seconds));
         // A scheduled time exactly at the deadline is still on time.

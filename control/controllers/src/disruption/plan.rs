@@ -73,7 +73,7 @@ pub(super) fn status(
     for pod in pods.iter().filter(|pod| !pods::is_terminating(pod)) {
         let name = pod.metadata.name.as_deref().unwrap_or_default();
         if let Some(since) = noted.get(name) {
-            let passed = Duration::try_from(now.duration_since(since.0)).unwrap_or_default();
+            let passed = crate::clock::age(since.0, now);
             let left = EVICTION_MOST.saturating_sub(passed);
             if !left.is_zero() {
                 disrupted.insert(name.to_owned(), since.clone());

@@ -51,7 +51,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 fn left(pod: &Pod, now: Timestamp) -> Option<Duration> {
     let target = pods::condition(pod, TARGET).filter(|target| target.status == "True")?;
     let since = target.last_transition_time.as_ref()?.0;
-    let passed = Duration::try_from(now.duration_since(since)).unwrap_or_default();
+    let passed = crate::clock::waited(since, now);
     pods::is_active(pod).then(|| STALE_AFTER.saturating_sub(passed))
 }
 

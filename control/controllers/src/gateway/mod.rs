@@ -142,7 +142,7 @@ impl Controller {
     fn stamp(&self, object: &impl Watched) -> Stamp {
         Stamp {
             generation: object.meta().generation,
-            now: jiff::Timestamp::now(),
+            now: crate::clock::Clock.now(),
         }
     }
 

@@ -48,7 +48,7 @@ pub(super) fn left(failures: u32, last: Timestamp, now: Timestamp) -> Duration {
     }
     let whole = euston_retry::exponential(FIRST, MOST, failures - 1);
     // A node's clock that is ahead of ours must not make the pause longer.
-    let passed = Duration::try_from(now.duration_since(last)).unwrap_or_default();
+    let passed = crate::clock::waited(last, now);
     whole.saturating_sub(passed)
 }
 

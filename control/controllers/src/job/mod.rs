@@ -22,7 +22,6 @@ use std::time::Duration;
 
 use ahash::RandomState;
 use euston_api::selector::LabelSelector;
-use euston_api::time::seconds_between;
 use euston_client::{
     Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, WriteFence, errors, reference,
 };
@@ -417,7 +416,8 @@ impl Controller {
         let (Some(ttl), Some(ended), None) = (ttl, ended, &job.metadata.deletion_timestamp) else {
             return Ok(Next::Done);
         };
-        let left = i64::from(ttl) - seconds_between(ended, self.shared.clock.now());
+        let age = crate::clock::age(ended, self.shared.clock.now());
+        let left = i64::from(ttl) - age.as_secs().cast_signed();
         if let Ok(left @ 1..) = u64::try_from(left) {
             return Ok(Next::After(Duration::from_secs(left)));
         }

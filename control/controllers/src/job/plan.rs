@@ -207,8 +207,8 @@ fn left_of_deadline(
     let start = status.start_time.as_ref().filter(|_| !wanted.suspended)?;
     // The start time is truncated to seconds. Add one, so that the deadline never passes early.
     let allowed = SignedDuration::from_secs(seconds.saturating_add(1));
-    let left = allowed.saturating_sub(now.duration_since(start.0));
-    Some(Duration::try_from(left).unwrap_or_default())
+    let allowed = Duration::try_from(allowed).unwrap_or_default();
+    Some(allowed.saturating_sub(crate::clock::age(start.0, now)))
 }
 
 /// The Job's outcome, from the first rule that applies. An outcome already in the status is final.

@@ -97,7 +97,7 @@ impl Reconcile for Revisions {
                 Ok(resolved) => images = resolved,
                 Err(verdict) => {
                     let created = revision.metadata.creation_timestamp.as_ref();
-                    let age = created.map(|at| now.0.duration_since(at.0).unsigned_abs());
+                    let age = created.map(|at| crate::clock::age(at.0, now.0));
                     let age = age.unwrap_or_default();
                     observed.unresolved = Some(match verdict {
                         Verdict::NotYet(..) if age > workload.progress_deadline => {

@@ -41,8 +41,7 @@ impl Move {
 
     /// How many of the `percent` points have been shifted. The first is shifted immediately.
     fn moved(&self, percent: u32, takes: Duration, now: Timestamp) -> u32 {
-        let passed = now.as_millisecond().saturating_sub(self.since);
-        let passed = u128::try_from(passed).unwrap_or_default();
+        let passed = crate::clock::age_of_millis(self.since, now).as_millis();
         let steps = u128::from(percent.saturating_sub(1)) * passed / takes.as_millis().max(1);
         u32::try_from(steps).map_or(percent, |steps| steps.saturating_add(1).min(percent))
     }

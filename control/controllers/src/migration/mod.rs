@@ -6,7 +6,6 @@ mod plan;
 use std::sync::Arc;
 
 use euston_client::{Api, Informer, Next, ObjectKey, Selection, WorkQueue, errors};
-use jiff::Timestamp;
 use k8s_openapi::api::storagemigration::v1::StorageVersionMigration;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{ListParams, Patch, PatchParams};
@@ -168,7 +167,7 @@ impl Migrations {
 
     /// Writes the migration's status. `version` is the resourceVersion of the first list.
     async fn say(&self, name: &str, phase: &Phase, version: Option<&str>) -> Result<Next, Error> {
-        let mut status = json!({ "conditions": conditions(phase, Timestamp::now()) });
+        let mut status = json!({ "conditions": conditions(phase, crate::clock::Clock.now()) });
         if let Some(version) = version {
             status["resourceVersion"] = json!(version);
         }

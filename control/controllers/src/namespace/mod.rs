@@ -7,7 +7,6 @@ use std::sync::Arc;
 use euston_api::labels::FINALIZER_KUBERNETES;
 use euston_client::{Api, Next, ObjectKey, errors, run_workers};
 use futures::StreamExt;
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{DeleteParams, ListParams, PostParams, Preconditions};
 
@@ -152,7 +151,7 @@ async fn write_conditions(
         .as_ref()
         .and_then(|status| status.conditions.clone())
         .unwrap_or_default();
-    let conditions = plan::conditions(&old, findings, Timestamp::now());
+    let conditions = plan::conditions(&old, findings, crate::clock::Clock.now());
     if conditions == old {
         return Ok(());
     }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use euston_api::labels::NAMESPACE_NODE_LEASE;
 use euston_api::time::whole_seconds;
 use euston_client::{Api, revision_of};
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
@@ -101,7 +100,7 @@ async fn write(shared: &Shared, node: Arc<Node>, is_ready: bool) {
         "metadata": {"resourceVersion": node.metadata.resource_version},
         "status": {"conditions": [{
             "type": "Ready", "status": status, "reason": reason, "message": message,
-            "lastTransitionTime": whole_seconds(Timestamp::now()),
+            "lastTransitionTime": whole_seconds(crate::clock::Clock.now()),
         }]},
     }));
     let (api, name) = (

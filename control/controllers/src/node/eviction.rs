@@ -10,7 +10,7 @@ use euston_api::labels::{TAINT_NOT_READY, TAINT_UNREACHABLE};
 use euston_api::owners::controller_of;
 use euston_api::placement::tolerates;
 use euston_heartbeat::has_claims;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, Taint, Toleration};
 
 use super::lifecycle::NO_EXECUTE;
@@ -92,11 +92,11 @@ fn verdict(pod: &Pod, taints: &[Taint], now: Timestamp) -> Verdict {
         };
         let added = taint.time_added.as_ref().map_or(now, |time| time.0);
         let created = pod.metadata.creation_timestamp.as_ref();
-        let since = created.map_or(added, |time| added.max(time.0));
-        let until = since
-            .checked_add(SignedDuration::from_secs(seconds.max(0)))
-            .unwrap_or(Timestamp::MAX);
-        let left = Duration::try_from(until.duration_since(now)).unwrap_or_default();
+        let age = |time| crate::clock::age(time, now);
+        let passed = age(added).min(created.map_or(Duration::MAX, |time| age(time.0)));
+        let left = Duration::from_secs(seconds.max(0).unsigned_abs()).saturating_sub(passed);
+        // A timer cannot hold every number of seconds.
+        let left = left.min(Timestamp::MAX.duration_since(now).unsigned_abs());
         if left.is_zero() {
             return Verdict::Leave;
         }

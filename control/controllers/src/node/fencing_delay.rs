@@ -7,7 +7,6 @@ use std::time::Duration;
 use euston_api::time::whole_seconds;
 use euston_client::{Next, ObjectKey, WorkQueue, patch_status};
 use euston_heartbeat::{FencingDelay, HeartbeatService, requires_fencing};
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::Patch;
 use serde_json::json;
@@ -107,7 +106,7 @@ impl Reconcile for Controller {
             return Ok(Next::Done);
         }
         let mut condition = wanted.condition();
-        condition.last_transition_time = Some(whole_seconds(Timestamp::now()));
+        condition.last_transition_time = Some(whole_seconds(crate::clock::Clock.now()));
         let patch = Patch::Strategic(json!({
             "metadata": {"uid": pod.metadata.uid, "resourceVersion": pod.metadata.resource_version},
             "status": {"conditions": [condition]},

@@ -189,7 +189,7 @@ impl Reconcile for Controller {
         if node.metadata.deletion_timestamp.is_some() {
             return Ok(Next::Done);
         }
-        let now = Timestamp::now();
+        let now = crate::clock::Clock.now();
         let grace = self.shared.options.node_monitor_grace;
         let heartbeats = self.shared.options.heartbeats.as_ref();
         let heartbeats = heartbeats.filter(|_| beats(&node));

@@ -76,7 +76,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             let before = delta.old.map(|old| executing(old)).unwrap_or_default();
             let taints = delta.new.map(|new| executing(new)).unwrap_or_default();
             if before != taints {
-                noticed.follow(name, &taints, Timestamp::now());
+                noticed.follow(name, &taints, crate::clock::Clock.now());
                 for pod in pods.by_index(BY_NODE, name) {
                     queue.add(ObjectKey::of(&pod.metadata));
                 }
@@ -171,7 +171,12 @@ impl Controller {
         let mut taints = executing(node);
         let name = node.metadata.name.as_deref().unwrap_or_default();
         self.noticed.date(name, &mut taints);
-        decide(pod, &taints, announced_stop(node), Timestamp::now())
+        decide(
+            pod,
+            &taints,
+            announced_stop(node),
+            crate::clock::Clock.now(),
+        )
     }
 
     async fn evict(&self, key: &ObjectKey, pod: &Pod) -> Result<Next, Error> {

@@ -37,7 +37,7 @@ pub(super) fn pause(owned: &[Arc<Pod>], now: Timestamp) -> Option<Duration> {
         }
     }
     let wait = euston_retry::exponential(FIRST, MOST, in_a_row.checked_sub(2)?);
-    let passed = Duration::try_from(now.duration_since(last?)).unwrap_or_default();
+    let passed = crate::clock::waited(last?, now);
     Some(wait.saturating_sub(passed)).filter(|left| !left.is_zero())
 }
 

@@ -11,6 +11,8 @@ use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::LeaseSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 
+use crate::clock::{self, SETBACK_SECONDS_MAX};
+
 /// A scheduled time that is older than this is skipped.
 const LATE_SECONDS_MAX: i64 = 3600;
 /// Added to a run's timeout, for the delivery of its request and for the clocks of two leaders.
@@ -37,8 +39,16 @@ fn time(second: i64) -> Option<MicroTime> {
     Timestamp::from_second(second).ok().map(MicroTime)
 }
 
+/// A recorded time, or a recent one if the clock was set back since.
+fn past(recorded: i64, now: i64) -> i64 {
+    match recorded > now + SETBACK_SECONDS_MAX {
+        true => now - SETBACK_SECONDS_MAX,
+        false => recorded,
+    }
+}
+
 fn done(spec: &LeaseSpec, now: i64) -> i64 {
-    second(spec.renew_time.as_ref()).max(now - LATE_SECONDS_MAX)
+    past(second(spec.renew_time.as_ref()), now).max(now - LATE_SECONDS_MAX)
 }
 
 /// The latest of the times for which a run is [`Turn::Due`].
@@ -55,13 +65,16 @@ pub(crate) fn latest_due(
 pub(crate) fn turn(spec: &LeaseSpec, next: impl Fn(i64) -> Option<i64>, now: i64) -> Turn<'_> {
     let run = second(spec.acquire_time.as_ref());
     if let Some(holder) = spec.holder_identity.as_deref() {
-        return match now > run + i64::from(spec.lease_duration_seconds.unwrap_or(0)) {
+        let age = time(run)
+            .zip(time(now))
+            .map_or(0, |(run, now)| clock::age(run.0, now.0).as_secs());
+        return match age.cast_signed() > i64::from(spec.lease_duration_seconds.unwrap_or(0)) {
             true => Turn::Expired,
             false => Turn::Held { holder, run },
         };
     }
     // A run that did not start is assigned again, with another ID.
-    match next(done(spec, now)).map(|due| due.max(run + 1)) {
+    match next(done(spec, now)).map(|due| due.max(past(run, now) + 1)) {
         Some(due) if due <= now => Turn::Due,
         later => Turn::Wait(later),
     }
@@ -76,6 +89,10 @@ pub(crate) fn restart(spec: &mut LeaseSpec, now: i64) {
 pub(super) fn acquire(spec: &mut LeaseSpec, holder: String, timeout_seconds: u32, now: i64) {
     let timeout = i32::try_from(timeout_seconds).unwrap_or(i32::MAX);
     spec.holder_identity = Some(holder);
+    spec.renew_time = spec
+        .renew_time
+        .take()
+        .and_then(|done| time(past(done.0.as_second(), now)));
     spec.acquire_time = time(now);
     spec.lease_duration_seconds = Some(timeout.saturating_add(MARGIN_SECONDS));
 }
@@ -139,5 +156,18 @@ mod tests {
         let once = |after| (after < 200).then_some(200);
         assert_eq!(turn(spec, once, 3799), Turn::Due);
         assert_eq!(turn(spec, once, 3800), Turn::Wait(None));
+    }
+
+    #[test]
+    fn a_schedule_does_not_wait_for_the_date_of_a_wrong_clock() {
+        let spec = &mut LeaseSpec::default();
+        for now in [90_000, 1000] {
+            check(spec, now, Turn::Due);
+            acquire(spec, "a".into(), 60, now);
+            release(spec, true);
+            check(spec, now, Turn::Wait(Some(now + 10)));
+        }
+        // A small correction repeats no run.
+        check(spec, 950, Turn::Wait(Some(1010)));
     }
 }

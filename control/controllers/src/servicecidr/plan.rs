@@ -61,9 +61,11 @@ pub(super) fn step(
     if own.any(|ip| !others.iter().any(|other| has(other, ip))) {
         return Step::Hold;
     }
-    let left = SETTLE - now.duration_since(deleted.0);
-    match Duration::try_from(left) {
-        Ok(left) if !left.is_zero() => Step::Wait(left),
+    match SETTLE
+        .unsigned_abs()
+        .checked_sub(crate::clock::age(deleted.0, now))
+    {
+        Some(left) if !left.is_zero() => Step::Wait(left),
         _ => Step::Release,
     }
 }

@@ -22,7 +22,11 @@ pub(super) struct Change {
 /// All objects and the complete change log.
 #[derive(Debug, Default)]
 pub(super) struct State {
+    /// The cluster time.
     pub(super) now: Timestamp,
+    pub(super) truth: Timestamp,
+    /// Of the nodes' clocks from the true time.
+    pub(super) node_skew: jiff::SignedDuration,
     pub(super) objects: BTreeMap<String, BTreeMap<Key, Arc<Value>>>,
     pub(super) log: Vec<Change>,
     made: u64,

@@ -12,7 +12,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::nodes;
 use super::serve::Server;
-use crate::clock::Clock;
 use crate::options::Options;
 
 /// The controllers, nodes and garbage collector. Dropping it stops them.
@@ -94,7 +93,6 @@ async fn lead(server: Server, hearing: Option<HeartbeatState>, stop: Cancellatio
 }
 
 async fn work(server: Server, heartbeats: Option<HeartbeatService>, term: CancellationToken) {
-    let clock = Clock::simulated(server.0.origin);
     let options = Options {
         heartbeats,
         ..Options::default()
@@ -102,7 +100,7 @@ async fn work(server: Server, heartbeats: Option<HeartbeatService>, term: Cancel
     let client = server.client();
     let pods = all_pods(&client, term.clone());
     let mut controllers = JoinSet::new();
-    let shared = crate::prepare(&mut controllers, client, pods, options, clock, term).await;
+    let shared = crate::prepare(&mut controllers, client, pods, options, term).await;
     let Some(shared) = shared else { return };
     crate::spawn_workloads(&mut controllers, &shared, &Default::default());
     if shared.options.heartbeats.is_some() {

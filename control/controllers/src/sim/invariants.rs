@@ -86,7 +86,7 @@ impl InvariantChecker {
     }
 
     pub(super) fn judge(&mut self, state: &State, before: &Look, what: &str) {
-        if state.now < self.excused_until {
+        if state.truth < self.excused_until {
             return;
         }
         for (old, new) in before.0.iter().zip(self.look(state).0) {

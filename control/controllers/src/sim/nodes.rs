@@ -162,7 +162,7 @@ impl Nodes {
         );
         let works = text(pod, "/spec/containers/0/image") != BROKEN;
         let ready = if works { "True" } else { "False" };
-        let now = euston_api::time::whole_seconds(state.now);
+        let now = euston_api::time::whole_seconds(state.truth + state.node_skew);
         change(state, pod, |pod| {
             pod["status"] = json!({"phase": "Running", "conditions": [
                 {"type": "Ready", "status": ready, "lastTransitionTime": now},
@@ -178,7 +178,7 @@ impl Nodes {
         } else {
             "Succeeded"
         };
-        let now = euston_api::time::whole_seconds(state.now);
+        let now = euston_api::time::whole_seconds(state.truth + state.node_skew);
         change(state, pod, |pod| {
             pod["status"] = json!({"phase": phase, "conditions": [
                 {"type": "Ready", "status": "False", "lastTransitionTime": now},

@@ -18,11 +18,12 @@ use kube::client::Body;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::api::{ApiResult, Refusal, Selection, State, Target, merge};
 use super::invariants::InvariantChecker;
 use super::random::Random;
+use super::time::Time;
 
 type AnswerBody = UnsyncBoxBody<Bytes, std::io::Error>;
 
@@ -48,7 +49,7 @@ pub(super) struct Shared {
     pub(super) died: Notify,
     /// Nodes that run nothing and send no heartbeats.
     pub(super) halted: Mutex<BTreeSet<String>>,
-    pub(super) origin: (Timestamp, Instant),
+    pub(super) time: Arc<Time>,
 }
 
 /// The API, as controllers and the story see it. Cloning shares it.
@@ -57,10 +58,6 @@ pub(super) struct Server(pub(super) Arc<Shared>);
 
 impl Server {
     pub(super) fn new(seed: u64) -> Self {
-        let origin = (
-            Timestamp::from_second(1_800_000_000).unwrap(),
-            Instant::now(),
-        );
         Self(Arc::new(Shared {
             state: Mutex::default(),
             changed: Notify::new(),
@@ -70,18 +67,18 @@ impl Server {
             writes_left: Mutex::default(),
             died: Notify::new(),
             halted: Mutex::default(),
-            origin,
+            time: Time::start(Timestamp::from_second(1_800_000_000).unwrap()),
         }))
     }
 
     pub(super) fn now(&self) -> Timestamp {
-        self.0.origin.0 + self.0.origin.1.elapsed()
+        self.0.time.truth()
     }
 
     /// Gives direct access to the objects, without faults. Used to act as users and nodes.
     pub(super) fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.0.state.lock();
-        state.now = self.now();
+        (state.now, state.truth) = (self.0.time.now(), self.now());
         let before = state.revision();
         let result = act(&mut state);
         if state.revision() != before {

@@ -17,6 +17,9 @@ use super::serve::{FaultRates, Server};
 const SEEDS: Range<u64> = 0..12;
 const FOUND: [u64; 2] = [104, 10_006];
 
+/// How far a wrong clock is ahead.
+pub(super) const SKEW_HOURS: [i64; 4] = [1, -1, 7200, -720];
+
 /// The time within which the cluster must converge after faults stop.
 const SETTLES_IN: Duration = Duration::from_secs(20 * 60);
 
@@ -251,7 +254,18 @@ async fn play(seed: u64, trouble: FaultRates, dies_at: Option<u64>) {
     let _cluster = Cluster::start(&server, None);
     let mut told = vec![format!("seed {seed}, leader dies at {dies_at:?}:")];
     let began = Instant::now();
+    let mut clocks = Random::new(seed ^ 0xc10c);
+    let set_clocks = |hours: [i64; 2]| {
+        let [cluster, nodes] = hours.map(jiff::SignedDuration::from_hours);
+        server.0.time.set_skew(cluster);
+        server.with(|state| state.node_skew = nodes);
+    };
     for _ in 0..6 {
+        if seed % 2 == 1 {
+            let hours = [(); 2].map(|()| clocks.pick(&SKEW_HOURS) * clocks.pick(&[0, 1]));
+            told.push(format!("the cluster and the nodes are {hours:?} h ahead"));
+            set_clocks(hours);
+        }
         sleep(Duration::from_millis(random.below(4000))).await;
         if dies_at.is_none() && random.percent(30) {
             *server.0.writes_left.lock() = Some(1 + random.below(20));
@@ -262,6 +276,7 @@ async fn play(seed: u64, trouble: FaultRates, dies_at: Option<u64>) {
             step(&server, &mut random)
         ));
     }
+    set_clocks([0, 0]);
     *server.0.trouble.lock() = FaultRates::default();
     for (resource, name) in [
         ("deployments", "web"),

@@ -75,6 +75,9 @@ impl Reconcile for Controller {
 fn left(token: &Secret, now: Timestamp) -> Option<Duration> {
     let end = token.data.as_ref()?.get(EXPIRATION)?;
     let end: Timestamp = std::str::from_utf8(&end.0).ok()?.parse().ok()?;
+    // A token that a wrong clock rejects is valid again after the correction.
+    let created = token.metadata.creation_timestamp.as_ref();
+    let now = created.map_or(now, |at| crate::clock::without_jumps(at.0, now));
     Some(Duration::try_from(end.duration_since(now)).unwrap_or_default())
 }
 

@@ -19,7 +19,6 @@ use euston_api::volumes::{
     SELECTED_NODE, annotation, claim_class, free_class, local_path_node, pod_claims,
 };
 use euston_client::{Api, EventRecorder, Next, ObjectKey, WorkQueue, errors, reference};
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
     ObjectReference, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus,
     PersistentVolumeStatus, Pod,
@@ -252,7 +251,12 @@ impl Volumes {
         let claim = self.claim_of(&volume).await?;
         let node_known =
             local_path_node(&volume).is_some_and(|node| informers.nodes.get("", node).is_some());
-        let plan = reclaim::plan(&volume, claim.as_deref(), node_known, Timestamp::now());
+        let plan = reclaim::plan(
+            &volume,
+            claim.as_deref(),
+            node_known,
+            crate::clock::Clock.now(),
+        );
         let api: Api<PersistentVolume> = Api::all(self.shared.client.clone());
         // A full store rejects the new phase, until the volume is being deleted.
         let updated = put(&api, &volume, &plan.volume).await;

@@ -108,7 +108,11 @@ impl Attempt<'_> {
         };
         (
             why,
-            record.fail(effect, last.retry_after, SystemTime::now()),
+            record.fail(
+                effect,
+                last.retry_after,
+                SystemTime::from(euston_clock::now()),
+            ),
         )
     }
 
@@ -120,7 +124,7 @@ impl Attempt<'_> {
         }
         let (mut order, mut placed) = self.open(stored).await?;
         if let Some(delay) = self.complete(&mut order, &stored.record, &placed).await? {
-            return match placed.age(SystemTime::now()) < SLOW {
+            return match placed.age(SystemTime::from(euston_clock::now())) < SLOW {
                 true => Ok(Progress::Waiting(delay)),
                 false => Err(anyhow!("the CA has not completed the order {}", placed.url).into()),
             };
@@ -151,7 +155,7 @@ impl Attempt<'_> {
         let placed = Placed::new(
             order.url().to_owned(),
             key.serialize_pem(),
-            SystemTime::now(),
+            SystemTime::from(euston_clock::now()),
         );
         stored.record.order = Some(placed.clone());
         let saved = self.store.save(self.key, stored).await;

@@ -259,14 +259,17 @@ impl Controller {
             .as_ref()
             .and_then(|one| one.annotations().get(DIRECTORY));
         let suggestion = match chain {
-            Some(chain) if issued_by == Some(directory) && expires > Some(SystemTime::now()) => {
+            Some(chain)
+                if issued_by == Some(directory)
+                    && expires > Some(SystemTime::from(euston_clock::now())) =>
+            {
                 self.suggestions.get(issuer, key, chain).await
             }
             _ => None,
         };
         let (suggested, now) = (
             suggestion.as_ref().and_then(|one| one.renew_at),
-            SystemTime::now(),
+            SystemTime::from(euston_clock::now()),
         );
         let fingerprint = certificate.map(|one| one.fingerprint().to_string());
         let record = &stored.record;
@@ -298,7 +301,7 @@ impl Controller {
             stored.record.renews = renews;
         }
         self.set_failed_at(key, stored.record.failed_at);
-        if let Some(Ok(left)) = stored.record.retry_at.map(|at| at.duration_since(now)) {
+        if let Some(left) = stored.record.wait(now) {
             return Ok(Next::After(left.min(RECHECK_MAX)));
         }
         let is_renewal = stored.record.renews.is_some();
@@ -335,9 +338,12 @@ impl Controller {
                 self.store.delete(key, &stored).await?;
                 return Ok(Next::After(RECHECK_MAX));
             }
-            Ok(Progress::Waiting(delay)) => {
-                (None, stored.record.postpone(delay, SystemTime::now()))
-            }
+            Ok(Progress::Waiting(delay)) => (
+                None,
+                stored
+                    .record
+                    .postpone(delay, SystemTime::from(euston_clock::now())),
+            ),
             Err(failure) => {
                 let (why, delay) = attempt.record(&failure, &mut stored.record);
                 (Some(why), delay)
@@ -367,7 +373,7 @@ impl Controller {
         // Other errors, such as those during a leader change, pass without the user's action.
         let status = euston_client::errors::status(error);
         if status.is_some_and(|status| matches!(status.code, 400 | 403 | 422)) {
-            self.set_failed_at(key, Some(SystemTime::now()));
+            self.set_failed_at(key, Some(SystemTime::from(euston_clock::now())));
             let why = format!("cannot store the order: {}", store::message(error));
             self.warn(key, requesters, &why);
         }

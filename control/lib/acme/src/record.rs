@@ -101,6 +101,12 @@ impl Record {
         delay
     }
 
+    /// The time until the next attempt. A wait above the limit was dated by a clock that has since been set back.
+    pub(crate) fn wait(&self, now: SystemTime) -> Option<Duration> {
+        let left = self.retry_at?.duration_since(now).ok();
+        left.filter(|left| *left <= WEEK + HOUR)
+    }
+
     /// Counts a failure, abandons an order that cannot succeed, and returns the wait before the next attempt.
     pub(crate) fn fail(
         &mut self,
@@ -202,5 +208,12 @@ mod tests {
             let serves = placed(chain).serves(directory, &hosts(wanted));
             assert_eq!(serves, expect, "{chain:?} {directory} {wanted}");
         }
+    }
+
+    #[test]
+    fn a_retry_does_not_wait_for_the_date_of_a_wrong_clock() {
+        let (mut record, wrong) = (Record::default(), START + 4 * WEEK);
+        record.postpone(HOUR, wrong);
+        assert_eq!((record.wait(wrong), record.wait(START)), (Some(HOUR), None));
     }
 }

@@ -116,6 +116,8 @@ impl Timeline {
             }
         }
         let age = match is_ordered(stamp, end) {
+            // The forgotten steps may be of any size.
+            true if self.steps.len() >= STEPS_MAX => passed + between(stamp.max(self.began), end),
             true if is_ordered(self.began, stamp) => return Some(passed + between(stamp, end)),
             true => passed + between(stamp, end),
             false => since_skipped?,

@@ -13,6 +13,8 @@ use tokio::sync::watch;
 
 /// How long a request waits for the end of a run, so that a short run needs only one.
 const WAIT: Duration = Duration::from_millis(500);
+/// A run's ID is its time. No request is this late, so an ID that is lower by more means that the clock was set back.
+const LATE_SECONDS_MAX: i64 = 60;
 
 /// The cron triggers of a running container.
 pub(crate) struct Schedules {
@@ -145,7 +147,8 @@ impl Runs {
         start: bool,
     ) -> (watch::Receiver<RunState>, Option<watch::Sender<RunState>>) {
         let is_running = *self.state.borrow() == RunState::Running;
-        let state = match (start, id > self.id && !is_running) {
+        let is_next = id > self.id || start && id < self.id.saturating_sub(LATE_SECONDS_MAX);
+        let state = match (start, is_next && !is_running) {
             _ if id == self.id => return (self.state.clone(), None),
             (false, _) if is_running => return (self.state.clone(), None),
             (true, false) => return (watch::channel(RunState::NotStarted).1, None),
@@ -190,6 +193,10 @@ mod tests {
         check(13, false, NotStarted, false);
         check(13, true, NotStarted, false);
         check(12, true, NotStarted, false);
+        check(9000, true, Running, true)
+            .unwrap()
+            .send_replace(Succeeded);
+        // The clock was corrected.
         check(14, true, Running, true);
     }
 }

@@ -37,7 +37,7 @@ fn address(ip: Ipv4Addr, service: &ObjectMeta) -> IPAddress {
 /// Encodes a new IPAddress, with a new UID and the current time.
 pub(super) fn stored(ip: Ipv4Addr, service: &ObjectMeta) -> Bytes {
     let mut object = address(ip, service);
-    let now = euston_api::time::whole_seconds(jiff::Timestamp::now());
+    let now = euston_api::time::whole_seconds(euston_clock::now());
     object.metadata.creation_timestamp = Some(now);
     object.metadata.uid = Some(uuid::Uuid::new_v4().to_string());
     // Serializing strings and string maps cannot fail.

@@ -133,7 +133,7 @@ pub fn one(
         api_version,
         entry,
         include,
-        jiff::Timestamp::now(),
+        euston_clock::now(),
         &mut out,
     )?;
     out.extend_from_slice(TAIL);

@@ -153,7 +153,7 @@ fn mark_scheduled(pod: &mut Pod) {
     conditions.push(PodCondition {
         type_: "PodScheduled".to_owned(),
         status: "True".to_owned(),
-        last_transition_time: Some(euston_api::time::whole_seconds(jiff::Timestamp::now())),
+        last_transition_time: Some(euston_api::time::whole_seconds(euston_clock::now())),
         ..PodCondition::default()
     });
 }

@@ -78,7 +78,7 @@ fn table(
     api_version: &str,
 ) -> Result<Value> {
     let rules = &resource.kind.rules;
-    let (columns, row) = (rules.columns(), rules.row(object, jiff::Timestamp::now()));
+    let (columns, row) = (rules.columns(), rules.row(object, euston_clock::now()));
     let own = |name: &str| {
         let mut both = columns.iter().zip(&row);
         both.find(|(column, _)| column.name == name)

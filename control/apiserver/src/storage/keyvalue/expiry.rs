@@ -17,7 +17,8 @@ use crate::storage::{from, removal, unchanged};
 
 /// The prefix of [`Ttls`] as JSON, followed by the namespace.
 pub(super) const TTLS: &str = "/euston/keyvalue/ttl/";
-/// The prefix of deadlines, followed by namespace, bucket and key. A deadline is a big-endian [`Millis`].
+/// The prefix of deadlines, followed by namespace, bucket and key. A deadline is a big-endian [`Millis`], and then the
+/// seconds to live as a big-endian `u32`, which release 0.3.0 neither writes nor reads.
 const DEADLINES: &str = "/euston/keyvalue/deadline/";
 
 /// Servers of a lower level would return expired entries, and write values without deadlines.
@@ -34,8 +35,8 @@ pub(super) type Millis = u64;
 /// Seconds to live, by bucket.
 pub(super) type Ttls = BTreeMap<String, u32>;
 
-pub(super) fn system_clock() -> Millis {
-    Millis::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0)
+pub(super) fn cluster_time() -> Millis {
+    Millis::try_from(euston_clock::now().as_millisecond()).unwrap_or(0)
 }
 
 pub(super) fn deadline_path(namespace: &str, bucket: &str, key: &str) -> String {
@@ -45,12 +46,21 @@ pub(super) fn deadline_path(namespace: &str, bucket: &str, key: &str) -> String 
 /// The stored deadline of an entry that is written at `now`.
 pub(super) fn deadline(now: Millis, ttl_seconds: u32) -> Vec<u8> {
     let deadline = now.saturating_add(Millis::from(ttl_seconds) * 1_000);
-    deadline.to_be_bytes().to_vec()
+    [&deadline.to_be_bytes()[..], &ttl_seconds.to_be_bytes()].concat()
 }
 
 pub(super) fn has_passed(deadline: &Stored, now: Millis) -> bool {
-    let bytes = deadline.value.first_chunk();
-    bytes.is_some_and(|bytes| Millis::from_be_bytes(*bytes) <= now)
+    let Some((end, rest)) = deadline.value.split_first_chunk() else {
+        return false;
+    };
+    let end = Millis::from_be_bytes(*end);
+    // Without its time to live, an entry may precede every jump of the clock.
+    let ttl = (rest.first_chunk()).map_or(end, |seconds| {
+        Millis::from(u32::from_be_bytes(*seconds)) * 1_000
+    });
+    let time = |millis: Millis| jiff::Timestamp::from_millisecond(millis.try_into().ok()?).ok();
+    let times = time(end.saturating_sub(ttl)).zip(time(now));
+    times.is_some_and(|(written, now)| euston_clock::age(written, now).as_millis() >= ttl.into())
 }
 
 pub(super) fn read_ttls(stored: Option<&Stored>) -> Result<Ttls> {

@@ -107,7 +107,7 @@ impl KeyValue {
     pub fn new(store: Store) -> Self {
         KeyValue {
             store,
-            clock: expiry::system_clock,
+            clock: expiry::cluster_time,
             lanes: Arc::default(),
         }
     }

@@ -146,6 +146,8 @@ fn ca_params(key: &KeyPair) -> CertificateParams {
         KeyUsagePurpose::DigitalSignature,
     ];
     set_validity(&mut params, CA_LIFETIME);
+    // A CA is not renewed, so it must stay valid when the clock that created it is set back.
+    params.not_before = params.not_before.min(rcgen::date_time_ymd(2020, 1, 1));
     params
 }
 

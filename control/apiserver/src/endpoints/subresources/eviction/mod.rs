@@ -173,7 +173,7 @@ async fn spend(
         .update(budgets, key, Part::Status, options, |old, _| {
             let mut new = old.clone_box();
             let budget = typed::<PodDisruptionBudget>(&mut new)?;
-            budget::take_disruption(budget, pod, jiff::Timestamp::now())?;
+            budget::take_disruption(budget, pod, euston_clock::now())?;
             Ok((new, same.clone(), Vec::new()))
         })
         .await?;
@@ -203,7 +203,7 @@ async fn remove(
         let marked = registry
             .update(resource, key, Part::Status, &options, |old, _| {
                 let mut new = old.clone_box();
-                budget::mark(typed::<Pod>(&mut new)?, jiff::Timestamp::now());
+                budget::mark(typed::<Pod>(&mut new)?, euston_clock::now());
                 Ok((new, believed.clone(), Vec::new()))
             })
             .await?;

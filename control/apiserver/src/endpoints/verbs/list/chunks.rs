@@ -139,7 +139,7 @@ impl Pieces {
             form,
             meta_version,
             include,
-            now: jiff::Timestamp::now(),
+            now: euston_clock::now(),
             out,
             entries: page.entries.into_iter(),
             first: true,
