@@ -76,3 +76,19 @@ async fn a_cron_job_follows_a_corrected_clock() {
         assert!(has_run, "{hours} h");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_on_a_node_that_is_ahead_becomes_available_in_time() {
+    let (server, _cluster) = start();
+    server.with(|state| state.node_skew = SignedDuration::from_hours(1));
+    let spec = json!({"replicas": 1, "minReadySeconds": 90, "selector": {"matchLabels": {"app": "a"}}, "template": template("a")});
+    let set = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "spec": spec});
+    create(&server, "replicasets", set, "a");
+    for expect in [false, true] {
+        sleep(MINUTE).await;
+        let is_available = server.with(|state| {
+            state.get("replicasets", "default", "a").unwrap()["status"]["availableReplicas"] == 1
+        });
+        assert_eq!(is_available, expect);
+    }
+}
