@@ -40,11 +40,11 @@ mod storage;
 mod testing;
 
 pub use access::oidc::{Oidc, Settings as OidcSettings};
-pub use admission::PodSecurityConfig;
+pub use admission::{PodSecurityConfig, WebhookFailure};
 pub use aggregate::FrontProxy;
 pub use endpoints::{GIT_VERSION, routes};
 pub use euston_access::user::MASTERS;
 pub use euston_model::error::ApiError;
 pub use fairness::FlowControl;
 pub use server::{ApiServer, Config, Options};
-pub use storage::{CachedObjects, ImageCatalog, encryption};
+pub use storage::{CachedKind, CachedObjects, ImageCatalog, encryption};

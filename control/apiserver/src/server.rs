@@ -1,5 +1,6 @@
 //! Assembles and starts the API server.
 
+use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ use crate::registry::Registry;
 use crate::resources::builtin;
 use crate::resources::table::Table;
 use crate::storage::encryption::Encryption;
-use crate::storage::{CachedObjects, Storage};
+use crate::storage::{CachedKind, CachedObjects, Storage};
 use crate::{custom, maintenance, servers};
 
 /// The dependencies of an API server.
@@ -75,6 +76,7 @@ pub struct ApiServer {
     access: Arc<Access>,
     table: Arc<Table>,
     api: Arc<Api>,
+    registry: Arc<Registry>,
     audit: Option<Arc<AuditLog>>,
 }
 
@@ -247,7 +249,7 @@ impl ApiServer {
         let pruning = maintenance::prune_images(config.images.clone(), registry.storage().clone());
         tokio::spawn(config.shutdown.clone().run_until_cancelled_owned(pruning));
         tokio::spawn(maintenance::run(
-            registry,
+            registry.clone(),
             access.clone(),
             api.published().clone(),
             basics,
@@ -257,6 +259,7 @@ impl ApiServer {
             table,
             access,
             api: api.clone(),
+            registry,
             audit,
             router: api.router(config.images.router()),
         })
@@ -276,6 +279,27 @@ impl ApiServer {
     pub fn cached(&self, group: &str, plural: &str) -> CachedObjects {
         let row = self.table.row_of(group, plural);
         CachedObjects(row.map(|row| row.cache.snapshot()).unwrap_or_default())
+    }
+
+    /// As [`cached`](Self::cached), for every built-in and custom kind.
+    pub fn cached_kinds(&self) -> Vec<CachedKind> {
+        let (rows, mut seen) = (self.table.now(), HashSet::new());
+        let kinds = rows.iter().filter_map(|row| {
+            let names = &row.kind.names;
+            seen.insert((&names.group, &names.plural))
+                .then(|| CachedKind {
+                    group: names.group.clone(),
+                    kind: names.kind.clone(),
+                    plural: names.plural.clone(),
+                    objects: CachedObjects(row.cache.snapshot()),
+                })
+        });
+        kinds.collect()
+    }
+
+    /// The admission webhooks that this server cannot call.
+    pub fn webhook_failures(&self) -> Vec<admission::WebhookFailure> {
+        self.registry.admission().webhook_failures()
     }
 
     /// Waits until the buffered audit events are written, for a few seconds at most.

@@ -27,6 +27,9 @@ pub(crate) struct Local {
     pub(crate) images: Option<Images>,
     pub(crate) disk: Option<Disk>,
     pub(crate) certificates_expire: Option<Timestamp>,
+    pub(crate) webhooks: Vec<Webhook>,
+    /// Those that its next start needs.
+    pub(crate) missing_files: Vec<String>,
     pub(crate) backups: Option<Backups>,
 }
 
@@ -94,6 +97,17 @@ impl Images {
     pub(crate) fn lacks(&self, digest: &String) -> bool {
         self.digests.binary_search(digest).is_ok()
     }
+}
+
+/// An admission webhook that a server cannot call.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Webhook {
+    pub(crate) configuration: Subject,
+    pub(crate) name: String,
+    pub(crate) error: String,
+    pub(crate) rejects: bool,
+    pub(crate) matches_nodes: bool,
 }
 
 /// The file system of a data directory.
@@ -174,8 +188,26 @@ pub(crate) struct NodeReport {
     pub(crate) workloads: Vec<Traffic>,
     /// The nodes whose databases it cannot reach.
     pub(crate) unreachable_owners: Vec<String>,
+    pub(crate) routes: Vec<FailingRoute>,
+    pub(crate) ports: Vec<PortError>,
     pub(crate) disk: Option<Disk>,
     pub(crate) certificates_expire: Option<Timestamp>,
+}
+
+/// The latest requests of an Ingress or route. `errors` are the gateway's own.
+#[derive(Debug, Deserialize)]
+pub(crate) struct FailingRoute {
+    pub(crate) subject: Subject,
+    pub(crate) requests: u64,
+    pub(crate) errors: u64,
+    pub(crate) cause: String,
+}
+
+/// Why a node cannot open a port of a Service. For a pod's host port, the subject has no namespace.
+#[derive(Debug, Deserialize)]
+pub(crate) struct PortError {
+    pub(crate) subject: Subject,
+    pub(crate) error: String,
 }
 
 /// A workload's or Service's latest requests.

@@ -7,12 +7,13 @@
 //! | `service` | The routes, their rights, and the reuse of a survey |
 //! | `gather`, `metrics` | Queries all machines; the Prometheus series |
 //! | `local`, `rules` | This server's own facts; all decisions, without I/O |
-//! | `facts`, `objects`, `routing` | What machines report; what is read from the API's objects |
+//! | `facts`, `candidates`, `objects`, `routing` | What machines report; what is read from the API's objects |
 //! | `report`, `certificates` | The response; parsed certificates |
 
 // The interface is for this workspace, and is not covered by the compatibility promise.
 #![doc(hidden)]
 
+mod candidates;
 mod certificates;
 mod facts;
 mod gather;

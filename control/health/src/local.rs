@@ -13,11 +13,15 @@ use jiff::Timestamp;
 use raft_store::{Alarm, DiskSpace, Store};
 use tokio::time::timeout;
 
-use crate::facts::{Backups, Clock, Damage, Disk, Images, Local, Member, View};
+use crate::facts::{Backups, Clock, Damage, Disk, Images, Local, Member, View, Webhook};
 use crate::report::Subject;
 
 /// The missing blobs, and the damaged databases, that a report names. It must stay under 1 MiB.
 const LISTED_MAX: usize = 1000;
+const WEBHOOKS_MAX: usize = 50;
+const ERROR_CHARS_MAX: usize = 500;
+/// A running server has these in memory, so nothing fails until it restarts.
+const NEEDED_FILES: [&str; 2] = ["pki/ca.crt", "pki/ca.key"];
 
 /// The parts of a server that have facts.
 pub struct Sources {
@@ -55,11 +59,12 @@ impl Sources {
 
     pub(crate) async fn local(&self) -> Local {
         let inventory = timeout(self.read_timeout(), self.images.inventory());
-        let (store, (data_log, damage), inventory, disk) = tokio::join!(
+        let (store, (data_log, damage), inventory, disk, missing_files) = tokio::join!(
             self.store_view(),
             Box::pin(self.data_view()),
             Box::pin(inventory),
-            self.disk()
+            self.disk(),
+            self.missing_files()
         );
         let inventory = inventory
             .ok()
@@ -86,6 +91,8 @@ impl Sources {
             is_history_shortened: data.is_history_shortened,
             images: inventory.map(|inventory| images(&inventory.missing)),
             disk,
+            missing_files: missing_files.unwrap_or_default(),
+            webhooks: self.webhooks(),
             certificates_expire: self.certificates_expire(),
             backups: self
                 .backups
@@ -174,6 +181,30 @@ impl Sources {
             free_bytes: found.f_bavail.saturating_mul(found.f_frsize),
             total_bytes: found.f_blocks.saturating_mul(found.f_frsize),
         })
+    }
+
+    async fn missing_files(&self) -> Option<Vec<String>> {
+        let paths = NEEDED_FILES.map(|name| self.data_dir.join(name));
+        let checked = tokio::task::spawn_blocking(move || {
+            let missing = paths
+                .iter()
+                .filter(|path| !path.metadata().is_ok_and(|file| file.len() > 0));
+            missing.map(|path| path.display().to_string()).collect()
+        });
+        timeout(self.read_timeout(), checked).await.ok()?.ok()
+    }
+
+    fn webhooks(&self) -> Vec<Webhook> {
+        let mut all = self.api.webhook_failures();
+        all.sort_by_key(|one| !one.rejects);
+        let listed = all.into_iter().take(WEBHOOKS_MAX).map(|one| Webhook {
+            configuration: Subject::new("", one.kind, &one.configuration),
+            name: one.name,
+            error: one.error.chars().take(ERROR_CHARS_MAX).collect(),
+            rejects: one.rejects,
+            matches_nodes: one.matches_nodes,
+        });
+        listed.collect()
     }
 
     fn certificates_expire(&self) -> Option<Timestamp> {

@@ -203,10 +203,7 @@ impl Object {
     }
 
     pub(crate) fn controller(&self) -> Option<&Reference> {
-        self.metadata
-            .owner_references
-            .iter()
-            .find(|one| one.controller)
+        self.metadata.controller()
     }
 
     /// A pod's top-level controller, as nodes name it in their request counts.
@@ -242,15 +239,25 @@ pub(crate) struct Metadata {
     pub(crate) name: String,
     pub(crate) generation: i64,
     pub(crate) creation_timestamp: Option<Timestamp>,
-    deletion_timestamp: Option<Timestamp>,
+    pub(crate) uid: String,
+    pub(crate) finalizers: Vec<String>,
+    pub(crate) deletion_timestamp: Option<Timestamp>,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) annotations: BTreeMap<String, String>,
     owner_references: Vec<Reference>,
 }
 
+impl Metadata {
+    pub(crate) fn controller(&self) -> Option<&Reference> {
+        self.owner_references.iter().find(|one| one.controller)
+    }
+}
+
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 pub(crate) struct Reference {
+    pub(crate) api_version: String,
+    pub(crate) uid: String,
     pub(crate) kind: String,
     pub(crate) namespace: Option<String>,
     pub(crate) name: String,

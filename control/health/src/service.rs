@@ -23,7 +23,7 @@ use crate::local::Sources;
 use crate::objects::{self, Object, Objects};
 use crate::report::{PATH, SERVERS_PATH};
 use crate::rules::{self, Facts, Scope, Survey};
-use crate::{certificates, metrics};
+use crate::{candidates, certificates, metrics};
 
 /// A team's request reuses a survey for this multiple of its duration, so that teams cannot keep a server busy.
 const REUSE_FACTOR: u32 = 10;
@@ -177,8 +177,11 @@ impl Health {
                 };
                 // After this server's linearizable read, so that the objects are current if it succeeded.
                 let inner = self.0.clone();
-                let read =
-                    move || Objects::read(&inner.sources.api, &mut inner.certificates.lock());
+                let read = move || {
+                    let api = &inner.sources.api;
+                    let objects = Objects::read(api, &mut inner.certificates.lock());
+                    (objects, candidates::read(api))
+                };
                 (servers, spawn_blocking(read).await.ok())
             };
             let (nodes, servers) = (Box::pin(nodes), Box::pin(servers));
@@ -187,10 +190,13 @@ impl Health {
                 true => (nodes.await, servers.await),
                 false => tokio::join!(nodes, servers),
             };
+            let (objects, candidates) = objects?;
             let facts = Facts {
                 servers,
                 nodes: nodes?,
-                objects: objects?,
+
+                objects,
+                candidates,
                 now: euston_clock::now(),
             };
             spawn_blocking(move || Arc::new(rules::survey(&facts, stop.as_deref())))

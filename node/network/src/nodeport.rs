@@ -14,6 +14,7 @@ use crate::server::{
 };
 use crate::socket_table::carry;
 use crate::table::{Service, Use};
+use crate::workload::Workload;
 use ahash::{AHashMap, AHashSet};
 use euston_platform::descriptors::{self, Class};
 use euston_shares::{Permit, Tenant};
@@ -21,6 +22,7 @@ use futures::future::Abortable;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -193,7 +195,7 @@ impl Supervisor {
         });
         self.attempts
             .send_modify(|all| all.retain(|port, _| wanted.contains(port)));
-        let mut all_open = true;
+        let (mut all_open, mut errors) = (true, BTreeMap::new());
         for port in wanted {
             if self.open.contains_key(&port) {
                 continue;
@@ -213,9 +215,17 @@ impl Supervisor {
                         Use::Datagrams => "UDP",
                         Use::Health => "health checks",
                     };
+                    let why = format!("cannot listen on {at} for {what}: {error}");
+                    if let Some((service, _)) = self.net.table().at(at, purpose) {
+                        let def = &service.def;
+                        errors.insert(
+                            Workload::new(&def.namespace, "Service", &def.name),
+                            why.clone(),
+                        );
+                    }
                     NodePortEvent::Failed {
                         port: at.port(),
-                        why: format!("cannot listen on {at} for {what}: {error}"),
+                        why,
                     }
                 }
             };
@@ -224,6 +234,7 @@ impl Supervisor {
                 all.insert(port, outcome);
             });
         }
+        self.net.traffic().set_port_errors(errors);
         all_open
     }
 

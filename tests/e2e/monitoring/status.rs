@@ -133,3 +133,98 @@ async fn status_names_what_fails_behind_ready_pods_to_their_team_only() {
         assert!(refusal.unwrap_err().contains("requires the right"));
     }
 }
+
+const FAULTS: &str = "
+{apiVersion: v1, kind: Namespace, metadata: {name: old}}
+---
+apiVersion: apiregistration.k8s.io/v1
+kind: APIService
+metadata: {name: v1.gone.example.com}
+spec: {group: gone.example.com, version: v1, groupPriorityMinimum: 1, versionPriority: 1, service: {namespace: gone, name: gone}}
+";
+
+const DEAD_WEBHOOK: &str = "
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: policy}
+webhooks:
+- name: policy.example.com
+  admissionReviewVersions: [v1]
+  sideEffects: None
+  clientConfig: {service: {namespace: policy, name: policy}}
+  rules: [{operations: [CREATE, UPDATE], apiGroups: ['*'], apiVersions: ['*'], resources: ['*']}]
+";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_reports_symptoms_until_they_are_repaired() {
+    let Some(site) = Site::start(2, "ingress-http: 18080").await else {
+        return;
+    };
+    let kubectl = |lines: &[&str]| {
+        for line in lines {
+            site.kubectl(1, line, "").unwrap();
+        }
+    };
+    let other_program = std::net::TcpListener::bind((site.address(2), 30080)).unwrap();
+    site.deploy(&["web"]).await;
+    site.kubectl(1, "create -f -", &format!("---{FAULTS}"))
+        .unwrap();
+    site.shows(1, "get apiservices", |text| {
+        text.contains("ServiceNotFound")
+    })
+    .await;
+    kubectl(&[
+        "delete namespace old --wait=false",
+        "create quota none -n kube-public --hard=pods=0",
+        "create ingress typo --class=typo --rule=/typo=web:80",
+        "create ingress port --rule=/port=web:81",
+        "create ingress login --rule=/login=web:80 --annotation=euston.dev/auth-url=http://web/status/404",
+        "create ingress denied --rule=/denied=web:80 --annotation=euston.dev/auth-url=http://web/status/401",
+        "create ingress garbled --rule=/garbled=web:80 --annotation=euston.dev/auth-url=http://web/status/400",
+        "create job refused -n kube-public --image=hello:v1",
+    ]);
+    let (key, moved) = (site.data(2).join("pki/ca.key"), site.dir.path().join("key"));
+    std::fs::rename(&key, &moved).unwrap();
+    let (url, mut clients) = (
+        format!("http://{}:18080", site.address(1)),
+        tokio::task::JoinSet::new(),
+    );
+    clients.spawn(async move {
+        let http = crate::web::client();
+        for path in ["port", "login", "denied", "garbled", "unknown"]
+            .iter()
+            .cycle()
+        {
+            let _ = crate::web::get(&http, &format!("{url}/{path}")).await;
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+    });
+    let found = [
+        "pki/ca.key is missing",
+        "Service default/web: the node s2 cannot listen",
+        "its class typo does not exist",
+        "Service or port does not exist [RequestsFailing]",
+        "its authentication service fails",
+        "exceeded quota: none",
+        "APIService v1.gone.example.com: Available has been False",
+        "Namespace old: its deletion has not finished",
+    ];
+    let text = prints(&site, "status", false, &found).await;
+    assert_eq!(text.matches("FAILURE").count(), found.len(), "{text}");
+
+    drop(other_program);
+    std::fs::rename(moved, key).unwrap();
+    kubectl(&[
+        "delete apiservice v1.gone.example.com",
+        "delete ingress typo port",
+        "annotate ingress login euston.dev/auth-url-",
+        "delete job refused -n kube-public",
+    ]);
+    prints(&site, "status", true, &[]).await;
+
+    site.kubectl(1, "create -f -", DEAD_WEBHOOK).unwrap();
+    let remedy = "delete validatingwebhookconfiguration policy";
+    prints(&site, "status", false, &["policy.example.com", remedy]).await;
+    kubectl(&[remedy]);
+    prints(&site, "status", true, &[]).await;
+}

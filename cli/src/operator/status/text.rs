@@ -149,8 +149,9 @@ pub(crate) fn describe(problems: &[Problem], omitted: usize) -> String {
             shown.push(&problem.reason);
             let severity = problem.severity.as_str().to_uppercase();
             text += &format!(
-                "{severity}  {}\n         Remedy: {}\n",
+                "{severity}  {} [{}]\n         Remedy: {}\n",
                 sentence(problem),
+                printable(&problem.reason),
                 printable(&problem.remedy)
             );
         }

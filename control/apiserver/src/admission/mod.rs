@@ -51,7 +51,7 @@ pub use policies::Policies;
 pub use quota::{Charged, Quotas};
 pub use release::release_warning;
 pub use service_addresses::{AddressDrift, Reservation, ServiceAddresses, address_drift};
-pub use webhooks::Webhooks;
+pub use webhooks::{WebhookFailure, Webhooks};
 pub use workload_policies::WorkloadPolicies;
 
 use euston_model::error::{ApiError, Result};
@@ -227,6 +227,11 @@ impl Admission {
         dynamic.policies.are_in_force()
             || dynamic.mutations.are_in_force()
             || dynamic.webhooks.are_in_force()
+    }
+
+    /// The webhooks that cannot be called.
+    pub fn webhook_failures(&self) -> Vec<WebhookFailure> {
+        self.dynamic.webhooks.failures()
     }
 
     /// Runs the validating policies and webhooks on the final object, and returns the warnings.

@@ -85,6 +85,14 @@ impl WebhookClient {
         }
     }
 
+    /// `None` if it has a URL.
+    pub fn service(&self) -> Option<&ServiceReference> {
+        match &self.destination {
+            Destination::Service(service) => Some(service),
+            Destination::Url(_) => None,
+        }
+    }
+
     /// The URL as it appears in messages.
     fn url(&self, query: &str) -> String {
         match &self.destination {

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use cache::{Change, EventType, Follower, ResourceCache, Snapshot, Topic, WatchCursor};
 pub(crate) use cache::{frame, lean_frame};
-pub use cached::CachedObjects;
+pub use cached::{CachedKind, CachedObjects};
 pub use derived::{Derive, Derived};
 use encryption::Encryption;
 pub use entry::Entry;

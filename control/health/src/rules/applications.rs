@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use euston_api::release::DISCONNECTED;
+use euston_api::scaling::SCALE_TO_ZERO;
 use euston_gateway::annotations::restricts;
 use euston_release::{STATUS, Status};
 use jiff::Timestamp;
@@ -139,7 +140,7 @@ fn inspect(subject: &Subject) -> String {
 }
 
 /// What keeps a pod from running.
-fn blockage(pod: &Object) -> Option<String> {
+pub(super) fn blockage(pod: &Object) -> Option<String> {
     let containers = pod
         .status
         .init_container_statuses
@@ -199,9 +200,11 @@ fn availability(
         .filter_map(|pod| unready_since(pod))
         .chain(since)
         .min();
-    let (severity, reason) = match (ready, cause.is_some() || facts.age(since) > START_SECONDS) {
+    let is_late = facts.elapsed(since) > Some(START_SECONDS);
+    let (severity, reason) = match (ready, cause.is_some() || is_late) {
         _ if desired == 0 => return None,
         (0, true) => (Failure, "Unavailable"),
+        (0, false) if workload.metadata.annotations.contains_key(SCALE_TO_ZERO) => return None,
         (0, false) => (Warning, "Starting"),
         (_, true) if ready < desired => (Warning, "Degraded"),
         _ if cause.is_some() => (Warning, "RolloutFailed"),
@@ -241,6 +244,12 @@ fn check_jobs(facts: &Facts, out: &mut Vec<Problem>) {
             out.push(subject.problem(Warning, "JobFailed", &failed.message, &inspect(&subject)));
         }
     }
+}
+
+/// `None` if too few requests have failed.
+pub(super) fn request_severity(failed: u64, total: u64) -> Option<Severity> {
+    let is_reported = failed >= FAILED_MIN || (failed > 0 && 2 * failed >= total);
+    is_reported.then(|| Severity::failure_if(failed.saturating_mul(FAILED_RATIO) >= total))
 }
 
 fn check_requests(facts: &Facts, usage: &Usage, out: &mut Vec<Problem>) {
@@ -286,9 +295,9 @@ fn check_requests(facts: &Facts, usage: &Usage, out: &mut Vec<Problem>) {
         }
         let failed = errors.saturating_add(unanswered);
         let total = requests.max(failed);
-        if failed == 0 || (failed < FAILED_MIN && 2 * failed < total) {
+        let Some(severity) = request_severity(failed, total) else {
             continue;
-        }
+        };
         let (reason, what, remedy) = if shed > failed / 2 {
             let remedy = match subject.kind.as_str() {
                 "Deployment" | "StatefulSet" => format!(
@@ -314,7 +323,6 @@ fn check_requests(facts: &Facts, usage: &Usage, out: &mut Vec<Problem>) {
         } else {
             ("RequestsFailing", "failed", remedy())
         };
-        let severity = Severity::failure_if(failed.saturating_mul(FAILED_RATIO) >= total);
         out.push(subject.problem(
             severity,
             reason,

@@ -123,7 +123,7 @@ fn check_events(facts: &Facts, out: &mut Vec<Problem>) {
                 .entry((&object.metadata.namespace, &object.spec.broker))
                 .or_default();
             *bytes = bytes.saturating_add(queue.bytes);
-            let age = facts.age(queue.oldest_time);
+            let age = facts.elapsed(queue.oldest_time).unwrap_or_default();
             // Long jobs and the user's own limits age a backlog too.
             let is_paced = queue.queued == Some(0)
                 && queue.last_error.is_none()

@@ -8,7 +8,7 @@ use crate::report::Problem;
 use crate::report::Severity::Failure;
 
 /// The objects of one manifest arrive in any order, and nodes take a moment to listen.
-const SETTLE_SECONDS: i64 = 10;
+pub(super) const SETTLE_SECONDS: i64 = 10;
 
 /// The first condition that says that something is not served.
 fn fault<'a>(facts: &Facts, mut all: impl Iterator<Item = &'a Condition>) -> Option<&'a Condition> {
@@ -18,12 +18,13 @@ fn fault<'a>(facts: &Facts, mut all: impl Iterator<Item = &'a Condition>) -> Opt
             "PartiallyInvalid" => one.status == "True",
             _ => false,
         };
-        is_fault && facts.age(one.last_transition_time) >= SETTLE_SECONDS
+        is_fault && facts.elapsed(one.last_transition_time) >= Some(SETTLE_SECONDS)
     })
 }
 
 pub(super) fn check(facts: &Facts, out: &mut Vec<Problem>) {
-    let is_settled = |one: &&Object| facts.age(one.metadata.creation_timestamp) >= SETTLE_SECONDS;
+    let is_settled =
+        |one: &&Object| facts.elapsed(one.metadata.creation_timestamp) >= Some(SETTLE_SECONDS);
     let mut report = |(kind, object): (&str, &Object), reason, message: Option<String>| {
         let subject = object.subject(kind);
         let remedy = format!(

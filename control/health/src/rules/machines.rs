@@ -29,6 +29,21 @@ pub(super) fn check(facts: &Facts, cluster: &mut Cluster, out: &mut Vec<Problem>
         cluster.nodes.failing += usize::from(problem.is_some());
         out.extend(problem);
     }
+    for server in servers {
+        for file in server
+            .local()
+            .into_iter()
+            .flat_map(|local| &local.missing_files)
+        {
+            let message = format!("{file} is missing or empty, and its next start needs it");
+            let remedy = "before it restarts, copy the file from another server or from a backup";
+            out.push(
+                server
+                    .subject()
+                    .problem(Failure, "FileMissing", &message, remedy),
+            );
+        }
+    }
     let of_servers = servers.iter().filter_map(|one| {
         one.local()
             .map(|local| (one.subject(), local.disk, local.certificates_expire))
@@ -158,7 +173,7 @@ fn check_backups(facts: &Facts, cluster: &mut Cluster, out: &mut Vec<Problem>) {
         return;
     };
     cluster.last_backup = latest.newest;
-    let age = facts.age(latest.newest).max(0);
+    let age = facts.elapsed(latest.newest).unwrap_or_default();
     if age.unsigned_abs().saturating_sub(BACKUP_GRACE_SECONDS) / 2 > latest.interval_seconds {
         add(
             Failure,

@@ -3,23 +3,28 @@
 //! A failure is something that does not work, or redundancy that the cluster should have and has lost. All else is a warning.
 
 mod applications;
+mod causes;
 mod clocks;
 mod dependencies;
 mod gateways;
 mod groups;
 mod machines;
 mod protections;
+mod reachability;
 mod scope;
 mod servers;
 mod stop;
+mod symptoms;
 #[cfg(test)]
 mod tests;
 mod usage;
+mod webhooks;
 
 use std::collections::{BTreeMap, HashSet};
 
 use jiff::Timestamp;
 
+use crate::candidates::Candidate;
 use crate::facts::{Node, Servers};
 use crate::objects::{Objects, WORKLOADS};
 use crate::report::{Cluster, Count, Problem, Verdict};
@@ -31,13 +36,30 @@ pub(crate) struct Facts {
     pub(crate) servers: Servers,
     pub(crate) nodes: Vec<Node>,
     pub(crate) objects: Objects,
+    pub(crate) candidates: Vec<Candidate>,
     pub(crate) now: Timestamp,
 }
 
 impl Facts {
-    /// In seconds; 0 if the time is unknown.
+    /// In seconds of the calendar, as for certificates; 0 if the time is unknown.
     fn age(&self, time: Option<Timestamp>) -> i64 {
         time.map_or(0, |time| self.now.as_second() - time.as_second())
+    }
+
+    /// The seconds that have really passed, without the jumps of a clock. `None` if the time is unknown or in the future.
+    fn elapsed(&self, since: Option<Timestamp>) -> Option<i64> {
+        euston_clock::known_age(since?, self.now)?
+            .as_secs()
+            .try_into()
+            .ok()
+    }
+
+    fn serving_nodes(&self) -> HashSet<&str> {
+        self.nodes
+            .iter()
+            .filter(|node| node.is_serving())
+            .map(Node::name)
+            .collect()
     }
 }
 
@@ -48,6 +70,7 @@ pub(crate) struct Survey {
     pub(crate) problems: Vec<Problem>,
     /// By namespace and kind.
     counts: BTreeMap<(String, &'static str), Count>,
+    resources: symptoms::Resources,
     verdict: Option<Verdict>,
 }
 
@@ -61,6 +84,14 @@ pub(crate) fn survey(facts: &Facts, stop: Option<&str>) -> Survey {
     applications::check(facts, &pods, &usage, &mut problems);
     dependencies::check(facts, &mut problems);
     protections::check(facts, &mut problems);
+    reachability::check(facts, &mut problems);
+    webhooks::check(facts, &mut problems);
+    causes::relate(facts, &pods, &mut problems);
+    // Without a quorum, nothing can progress.
+    let resources = match cluster.store.quorum {
+        true => symptoms::check(facts, &mut problems),
+        false => symptoms::Resources::new(),
+    };
     // The cluster's problems stay in the order of the checks, which puts causes before their effects.
     problems.sort_by_cached_key(|one| {
         let is_listed = !one.subject.namespace.is_empty() || one.subject.kind == "Node";
@@ -70,7 +101,10 @@ pub(crate) fn survey(facts: &Facts, stop: Option<&str>) -> Survey {
         )
     });
     problems.dedup();
-    for problem in &mut problems {
+    for problem in problems
+        .iter_mut()
+        .filter(|one| one.applications.is_empty())
+    {
         let workloads = usage.affected_by(&problem.subject).into_iter();
         problem.applications = workloads
             .map(|one| format!("{}/{}", one.kind, one.name))
@@ -99,6 +133,7 @@ pub(crate) fn survey(facts: &Facts, stop: Option<&str>) -> Survey {
         cluster,
         problems,
         counts,
+        resources,
         verdict: stop.map(|name| stop::verdict(facts, &pods, name)),
     }
 }

@@ -15,7 +15,7 @@ use crate::report::Severity::{Failure, Warning};
 use crate::report::{Problem, Subject};
 use crate::routing::Routing;
 
-const CLOSED: &str = "PathsClosed";
+pub(super) const CLOSED: &str = "PathsClosed";
 
 struct Known<'a> {
     routing: &'a Routing,
@@ -34,7 +34,7 @@ impl Lookups for Known<'_> {
     }
 }
 
-fn subject_of(source: Source<'_>) -> Subject {
+pub(super) fn subject_of(source: Source<'_>) -> Subject {
     Subject::new(
         source.namespace(),
         source.kind().name(),

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use super::Survey;
 use super::servers::{NO_DATA_QUORUM, NO_QUORUM, OVER_QUOTA};
+use super::symptoms::RECURRING;
 use crate::objects::{INGRESS, KINDS};
 use crate::report::{Counts, Problem, Report};
 
@@ -29,6 +30,17 @@ impl Scope<'_> {
             && row.is_none_or(|(_, group, resource)| (self.may_list)(group, resource, namespace))
     }
 
+    /// A general rule quotes an object of any kind, or its Events.
+    fn may_see_source(&self, survey: &Survey, problem: &Problem) -> bool {
+        let may_list =
+            |group, resource| (self.may_list)(group, resource, &problem.subject.namespace);
+        let source = survey
+            .resources
+            .get(&(problem.subject.clone(), problem.reason.clone()));
+        source.is_none_or(|(group, resource)| may_list(group, resource))
+            && (problem.reason != RECURRING || may_list("", "events"))
+    }
+
     pub(crate) fn report(&self, survey: &Survey) -> Report {
         let has_cluster = self.namespace.is_none() && (self.may_list)("", COMPONENTS, "");
         let mut counts = Counts::default();
@@ -43,7 +55,7 @@ impl Scope<'_> {
             sum.failing += count.failing;
         }
         let mut included = HashMap::new();
-        let mut visible = survey.problems.iter().filter(|problem| {
+        let visible = survey.problems.iter().filter(|problem| {
             let (namespace, kind) = (&problem.subject.namespace, &problem.subject.kind);
             match problem.reason.as_str() {
                 NO_QUORUM | OVER_QUOTA => true,
@@ -61,6 +73,7 @@ impl Scope<'_> {
                 }
             }
         });
+        let mut visible = visible.filter(|problem| self.may_see_source(survey, problem));
         let mut problems = Vec::from_iter(visible.by_ref().take(PROBLEMS_MAX).cloned());
         for problem in &mut problems {
             if !has_cluster && problem.subject.namespace.is_empty() {

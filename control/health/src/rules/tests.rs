@@ -1,5 +1,7 @@
 //! Each case changes a healthy cluster of three servers, an agent and one application.
 
+mod general;
+
 use serde_json::{Value, json};
 
 use super::*;
@@ -57,6 +59,7 @@ fn healthy() -> Facts {
         },
         nodes: ["s1", "w1"].map(node).into(),
         objects: Objects::default(),
+        candidates: Vec::new(),
         now: NOW.parse().unwrap(),
     };
     let template = json!({"metadata": {"labels": {"app": "shop"}, "annotations": {"euston.dev/replicated-data": "shop"}}});
@@ -101,6 +104,14 @@ impl Facts {
                 json!({"metadata": metadata, "spec": spec, "status": condition("Ready", ready)}),
             );
         }
+    }
+
+    fn scale_to_zero(&mut self) -> &mut Self {
+        let shop = &mut self.objects.by_kind.get_mut("Deployment").unwrap()[0];
+        shop.metadata
+            .annotations
+            .insert(euston_api::scaling::SCALE_TO_ZERO.into(), "60s".into());
+        self
     }
 
     fn local(&mut self, server: usize) -> &mut Local {
@@ -355,6 +366,8 @@ fn an_application_has_the_problems_of_its_pods_requests_and_dependencies() {
     #[rustfmt::skip]
     check(|facts| reasons(&scope.report(&survey(facts, None)).problems), &[
         (|f| f.pods(&[("s1", "False")], NOW), "Starting?"),
+        (|f| f.scale_to_zero().pods(&[("s1", "False")], NOW), ""),
+        (|f| f.scale_to_zero().pods(&[("s1", "False")], EARLIER), "Unavailable"),
         (|f| f.pods(&[("s1", "False")], EARLIER), "Unavailable"),
         (|f| f.pods(&[("s1", "False"), ("w1", "True")], EARLIER), "Degraded?"),
         (|f| { f.pods(&[], NOW); f.objects.by_kind.get_mut("Deployment").unwrap()[0].spec.replicas = 0 }, ""),

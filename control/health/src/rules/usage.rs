@@ -100,7 +100,11 @@ impl Usage {
                 usage.add("Service", &metadata.name, workload.subject(kind));
             }
         }
-        for ingress in &objects.ingresses {
+        for ingress in objects
+            .ingresses
+            .iter()
+            .chain(&objects.routing.other_ingresses)
+        {
             let Subject {
                 namespace,
                 kind,

@@ -11,6 +11,13 @@ use serde_json::{Value, json};
 use super::metrics::in_json;
 use super::{Api, MASTERS, certificates, refusal};
 
+/// The failing routes, and the ports, in a report.
+const LISTED_MAX: usize = 500;
+
+fn subject([namespace, kind, name]: [&str; 3]) -> Value {
+    json!({"namespace": namespace, "kind": kind, "name": name})
+}
+
 pub(super) async fn report(
     State(api): State<Api>,
     peer: Option<Extension<PeerIdentity>>,
@@ -34,11 +41,18 @@ pub(super) async fn report(
             "shed": counts.shed, "unanswered": counts.unanswered, "outlierFailures": counts.outlier_failures,
         })
     });
+    let routes = api.net.traffic().failing_routes(Instant::now());
+    let routes = routes.iter().map(|(route, counts)| {
+        json!({"subject": subject(route.parts()), "requests": counts.requests, "errors": counts.errors, "cause": counts.cause})
+    });
+    let ports = api.net.traffic().port_errors().into_iter();
+    let ports = ports.map(|(of, error)| json!({"subject": subject(of.parts()), "error": error}));
     let validity = certificates::current(&api.config).validity().ok();
     let expiry = validity.and_then(|(_, end)| Timestamp::try_from(end).ok());
     in_json(&json!({
         "clock": {"wall": Timestamp::now()},
         "workloads": Value::from_iter(workloads), "disk": disk, "certificatesExpire": expiry,
         "unreachableOwners": api.databases.unreachable_owners(),
+        "routes": Value::from_iter(routes.take(LISTED_MAX)), "ports": Value::from_iter(ports.take(LISTED_MAX)),
     }))
 }

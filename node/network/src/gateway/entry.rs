@@ -2,6 +2,7 @@
 
 use super::path::{self, normalize};
 use super::restriction::{Folded, Restriction};
+use crate::workload::Workload;
 use euston_gateway::model::{Kind, Options, Origin, PathMatch, Rule, Rules, Socket, TextMatch};
 use euston_gateway::pattern::Pattern;
 use euston_gateway::policy::{Hsts, Policy};
@@ -102,6 +103,8 @@ pub(super) struct Entry {
     pub(super) rank: (usize, bool),
     /// Whether it has one backend and nothing to do around it, except a redirect to HTTPS.
     pub(super) is_plain: bool,
+    /// Its Ingress or route, in request counts.
+    pub(super) route: Workload,
 }
 
 impl Entry {
@@ -116,6 +119,7 @@ impl Entry {
             &rule.origin.policy,
             &rule.action,
         );
+        let of = &rule.origin.precedence;
         let plain = Policy {
             https_only: policy.https_only,
             ..Policy::default()
@@ -137,6 +141,7 @@ impl Entry {
                 && action.filters.is_empty()
                 && action.timeout.is_none()
                 && matches!(&action.backends[..], [one] if one.weight > 0 && one.filters.is_empty()),
+            route: Workload::new(&of.namespace, rule.origin.kind.name(), &of.name),
             rule: rule.clone(),
             options: options.clone(),
         }

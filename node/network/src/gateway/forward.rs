@@ -8,6 +8,7 @@ use super::pipeline::{Pipeline, Resources};
 use super::rewritten::Routed;
 use super::routes::{Found, Routes};
 use crate::body::{Body, empty, full, plain, shed};
+use crate::error::SendError;
 use crate::extensions::Admitted;
 use crate::extensions::OpenRoute;
 use crate::identify;
@@ -15,6 +16,7 @@ use crate::message::{self, ClientTls};
 use crate::podnet::PodNet;
 use crate::server::{Slot, boxed, closing, failure, is_last, with_read_timeout};
 use crate::table::{Service, Use};
+use crate::traffic::RouteFault;
 use euston_gateway::model::{Port, ServicePort, Socket, Target};
 use euston_gateway::policy::HttpsOnly;
 use euston_shares::Tenant;
@@ -136,6 +138,9 @@ impl Connection {
             }
             None => Box::pin(self.unmatched(client, &found, Request::from_parts(head, body))).await,
         };
+        if let Some(entry) = found.entry.as_ref().or(found.restricted.first()) {
+            self.net.traffic().count_routed(&entry.route, &response);
+        }
         let routed = Routed {
             routes: &self.routes,
             socket: self.socket,
@@ -187,9 +192,11 @@ impl Connection {
         target: &Target,
         mut request: Request<Body>,
     ) -> Response<Body> {
-        let invalid = |why: &str| match entry.is_ingress() {
-            true => plain(StatusCode::SERVICE_UNAVAILABLE, why),
-            false => plain(StatusCode::INTERNAL_SERVER_ERROR, why),
+        let invalid = |why: &str| {
+            RouteFault::NoBackend.mark(match entry.is_ingress() {
+                true => plain(StatusCode::SERVICE_UNAVAILABLE, why),
+                false => plain(StatusCode::INTERNAL_SERVER_ERROR, why),
+            })
         };
         let to = match target {
             Target::Service(to) => to,
@@ -218,8 +225,17 @@ impl Connection {
             Err(_) if !entry.is_ingress() && !self.exists(to) => {
                 invalid("the route's Service or its port does not exist")
             }
+            Err(error) if !self.exists(to) => RouteFault::NoBackend.mark(failure(&error)),
+            // A client that breaks off its upload causes `Failed` too.
+            Err(error @ (SendError::BadRequest(_) | SendError::Failed { .. })) => failure(&error),
+            Err(error) if self.is_external(to) => RouteFault::ExternalBackend.mark(failure(&error)),
             Err(error) => failure(&error),
         }
+    }
+
+    fn is_external(&self, to: &ServicePort) -> bool {
+        let service = self.net.table().by_name(&to.namespace, &to.name);
+        service.is_some_and(|service| service.def.external_name.is_some())
     }
 
     fn exists(&self, to: &ServicePort) -> bool {
@@ -230,7 +246,7 @@ impl Connection {
                 Port::Number(port) => {
                     service.def.external_name.is_some() || service.port_index(port).is_some()
                 }
-                Port::Name(_) => true,
+                Port::Name(ref name) => service.def.ports.iter().any(|one| *one.name == **name),
             })
     }
 

@@ -14,6 +14,7 @@ use super::guard::external::{self, Subject};
 use super::guard::{Checks, Limiter, refuse_source};
 use super::routes::Found;
 use crate::body::{Body, holding, plain};
+use crate::traffic::RouteFault;
 use euston_gateway::model::{Backend, Cors, Filter, Origin, PathChange, Redirect, Target};
 use euston_gateway::policy::ExternalAuth;
 use euston_shares::{Pool, Tenant};
@@ -373,10 +374,10 @@ impl Pipeline<'_> {
             }
         }
         let Some(backend) = backend else {
-            return Err(plain(
+            return Err(RouteFault::NoBackend.mark(plain(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "the rule has no backend",
-            ));
+            )));
         };
         let deadline = self
             .entry
@@ -384,12 +385,15 @@ impl Pipeline<'_> {
             .action
             .timeout
             .map(|limit| Instant::now() + limit);
+        // The client of an upload may be the slow side.
+        let has_body = !body.is_end_stream();
         let request = Request::from_parts(head, body);
         let response = tokio::select! {
             biased;
             response = connection.send(self.client, self.entry, &backend.target, request) => response,
             () = upload.expired(deadline, policy.idle_timeout) => {
-                plain(StatusCode::GATEWAY_TIMEOUT, "the backend did not respond within the route's timeout")
+                let response = plain(StatusCode::GATEWAY_TIMEOUT, "the backend did not respond within the route's timeout");
+                if has_body { response } else { RouteFault::Timeout.mark(response) }
             }
         };
         match upload.is_too_large() {

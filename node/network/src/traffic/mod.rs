@@ -3,10 +3,13 @@
 //! [`Traffic`] holds the counters, in a `family` of series for each set of labels. `observe` updates them on the request path,
 //! and records spans there.
 
+mod failures;
 mod family;
 mod observe;
 
 pub use crate::workload::Workload;
+pub use failures::RouteFailures;
+pub(crate) use failures::RouteFault;
 pub use observe::{FailureCause, Trapped};
 pub(crate) use observe::{Observer, error_type};
 
@@ -35,6 +38,8 @@ const CALLS_MAX: usize = 5_000;
 const EXTERNAL_CALLS_MAX: usize = 200;
 /// More than a node has pods. Others are not listed.
 const PODS_MAX: usize = 16_384;
+/// Ingresses and routes with recent requests. Others are not counted.
+const ROUTES_MAX: usize = 16_384;
 /// Marks without a request until a series expires: 5 minutes, which several scrapes fall into.
 const IDLE_MARKS_MAX: u32 = 30;
 /// The shortest period of [`Traffic::latest`].
@@ -56,6 +61,8 @@ pub struct Traffic {
     pods: Family<(Workload, Arc<str>), 1>,
     calls: Family<(Workload, Workload), 5>,
     external_calls: Family<(Workload, Workload), 5>,
+    routes: failures::RouteCounters,
+    port_errors: Mutex<BTreeMap<Workload, String>>,
     /// The source of requests from outside the cluster.
     ingress: Workload,
     /// The older and the newer mark.
@@ -104,6 +111,13 @@ fn class(status: StatusCode) -> usize {
     usize::from(status.as_u16() / 100).clamp(1, 5) - 1
 }
 
+fn latest_period(newer_mark: Instant, now: Instant) -> Since {
+    match now.saturating_duration_since(newer_mark) < LATEST_MIN {
+        true => Since::OlderMark,
+        false => Since::NewerMark,
+    }
+}
+
 fn overflow() -> Workload {
     Workload::new("", "Overflow", "other")
 }
@@ -117,6 +131,8 @@ impl Traffic {
             pods: Family::new(PODS_MAX, 1),
             calls: Family::new(CALLS_MAX, IDLE_MARKS_MAX),
             external_calls: Family::new(EXTERNAL_CALLS_MAX, IDLE_MARKS_MAX),
+            routes: Family::new(ROUTES_MAX, 1),
+            port_errors: Mutex::default(),
             ingress: Workload::new("", "External", "ingress"),
             marks: Mutex::new([now; 2]),
         }
@@ -137,6 +153,7 @@ impl Traffic {
         *marks = [marks[1], now];
         self.workloads.mark();
         self.pods.mark();
+        self.routes.mark();
         self.calls.mark();
         self.external_calls.mark();
     }
@@ -189,10 +206,7 @@ impl Traffic {
     /// The counts of the last 5 to 15 s, without pods and queues. Earlier successes cannot hide a failure of that length.
     pub fn latest(&self, now: Instant) -> BTreeMap<Workload, WorkloadCounts> {
         let marks = self.marks.lock();
-        self.workload_counts(match now.saturating_duration_since(marks[1]) < LATEST_MIN {
-            true => Since::OlderMark,
-            false => Since::NewerMark,
-        })
+        self.workload_counts(latest_period(marks[1], now))
     }
 
     fn workload_counts(&self, since: Since) -> BTreeMap<Workload, WorkloadCounts> {

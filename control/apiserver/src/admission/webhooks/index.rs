@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use euston_api::field::{ErrorList, Path};
 use euston_custom::cel::Expression;
@@ -12,6 +12,7 @@ use k8s_openapi::api::admissionregistration::v1::{
     MatchResources, MutatingWebhookConfiguration, NamedRuleWithOperations, RuleWithOperations,
     ValidatingWebhookConfiguration,
 };
+use parking_lot::Mutex;
 
 use crate::admission::plugin::read;
 use crate::outbound::webhook::WebhookClient;
@@ -34,6 +35,8 @@ pub struct Hook {
     pub changes: bool,
     /// Whether it is called again after later mutations (`reinvocationPolicy: IfNeeded`).
     pub again: bool,
+    /// When and why the last call failed, if it did.
+    pub last_error: Mutex<Option<(Instant, String)>>,
 }
 
 impl Hook {
@@ -72,6 +75,7 @@ impl Hook {
                 .unwrap_or(REVIEWS[0]),
             changes,
             again: hook.reinvocation == Some("IfNeeded"),
+            last_error: Mutex::default(),
         }
     }
 }
@@ -101,6 +105,12 @@ impl Index {
     /// True if there are none.
     pub fn is_empty(&self) -> bool {
         self.validating.is_empty() && self.mutating.is_empty()
+    }
+
+    /// Every webhook, with the name of its configuration.
+    pub fn all(&self) -> impl Iterator<Item = (&str, &Hook)> {
+        let all = self.validating.iter().chain(&self.mutating);
+        all.flat_map(|(name, hooks)| hooks.iter().map(move |hook| (&**name, &**hook)))
     }
 
     /// The validating webhooks, in the order of their configurations.

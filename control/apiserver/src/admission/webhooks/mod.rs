@@ -1,6 +1,7 @@
 //! Validating and mutating admission webhooks. Follows
 //! <https://kubernetes.io/docs/reference/access-authn-authz/extensible-admission-controllers/>.
 
+mod failures;
 mod index;
 mod review;
 
@@ -20,6 +21,7 @@ use crate::access::Access;
 use crate::outbound::webhook::Caller;
 use crate::resources::table::Table;
 use crate::storage::{Derived, ResourceCache};
+pub use failures::WebhookFailure;
 use index::{Hook, Index};
 use review::{AdmissionResponse, Review};
 
@@ -162,10 +164,14 @@ impl Webhooks {
     ) -> std::result::Result<AdmissionResponse, String> {
         let (callee, question) = (&hook.callee, review.json.clone());
         let answer = self.caller.post(callee, hook.timeout, question).await;
-        let answer = answer.map_err(|why| format!("failed to call webhook: {why}"))?;
-        review
-            .read(&answer, hook.changes)
-            .map_err(|why| format!("received invalid webhook response: {why}"))
+        let answer = answer.map_err(|why| format!("failed to call webhook: {why}"));
+        let answer = answer.and_then(|answer| {
+            review
+                .read(&answer, hook.changes)
+                .map_err(|why| format!("received invalid webhook response: {why}"))
+        });
+        self.record(hook, answer.as_ref().err());
+        answer
     }
 
     async fn show(

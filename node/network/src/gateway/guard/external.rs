@@ -2,6 +2,7 @@
 
 use super::super::filter::location::IN_QUERY;
 use crate::body::{Body, empty, plain};
+use crate::traffic::RouteFault;
 use euston_gateway::annotations::VARIABLES;
 use euston_gateway::model::is_framing_header;
 use euston_gateway::policy::ExternalAuth;
@@ -99,7 +100,12 @@ impl Subject<'_> {
         given: &HeaderMap,
     ) -> Response<Body> {
         if !status.is_redirection() && ![401, 403].contains(&status.as_u16()) {
-            return failure(&format!("it responded with {status}"));
+            let mut response = failure(&format!("it responded with {status}"));
+            // A client can cause these, because the service gets its headers.
+            if status.is_client_error() && ![404, 405].contains(&status.as_u16()) {
+                response.extensions_mut().remove::<RouteFault>();
+            }
+            return response;
         }
         let mut response = plain(status, "the request is not authorized");
         for name in [
@@ -132,10 +138,10 @@ impl Subject<'_> {
 }
 
 pub(in crate::gateway) fn failure(why: &str) -> Response<Body> {
-    plain(
+    RouteFault::Authentication.mark(plain(
         StatusCode::INTERNAL_SERVER_ERROR,
         &format!("the authentication service failed: {why}"),
-    )
+    ))
 }
 
 pub(in crate::gateway) fn copy(name: &HeaderName, from: &HeaderMap, to: &mut HeaderMap) {

@@ -10,6 +10,7 @@ pub(super) use passwords::{Checks, PasswordSlots};
 pub(super) use rate::Limiter;
 
 use crate::body::{Body, plain};
+use crate::traffic::RouteFault;
 use euston_gateway::model::Origin;
 use http::{Response, StatusCode};
 use std::net::IpAddr;
@@ -22,7 +23,7 @@ pub(super) fn refuse_source(origin: &Origin, client: IpAddr) -> Option<Response<
             "the gateway cannot enforce the {}'s setting {key}",
             origin.kind.name()
         );
-        return Some(plain(StatusCode::FORBIDDEN, &why));
+        return Some(RouteFault::Closed.mark(plain(StatusCode::FORBIDDEN, &why)));
     }
     let is_in = |ranges: &[ipnet::IpNet]| ranges.iter().any(|range| range.contains(&client));
     let is_allowed = policy.allowed_sources.is_empty() || is_in(&policy.allowed_sources);

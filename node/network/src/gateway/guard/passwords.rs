@@ -2,6 +2,7 @@
 
 use super::hashes::{fingerprint, is_slow, verify};
 use crate::body::{Body, plain, shed};
+use crate::traffic::RouteFault;
 use ahash::AHashMap;
 use arc_swap::ArcSwapOption;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -121,10 +122,10 @@ impl Checks {
         headers: &HeaderMap,
     ) -> Result<(), Response<Body>> {
         let Some(users) = slots.users(&(namespace.clone(), auth.secret.clone())) else {
-            return Err(plain(
+            return Err(RouteFault::Closed.mark(plain(
                 StatusCode::FORBIDDEN,
                 "the gateway cannot read the route's passwords",
-            ));
+            )));
         };
         let (user, password) = credentials(headers).ok_or_else(|| challenge(auth))?;
         let known = users.passwords[usize::from(auth.is_map)].users.get(&user);
