@@ -16,9 +16,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ForStandby(pub(crate) SetKey);
 
-/// Marks a request from an Ingress that has its Service's name and refuses no client.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct OpenRoute;
+/// Marks a request from an Ingress that has its Service's name.
+#[derive(Debug, Clone)]
+pub(crate) struct OwnRoute(pub(crate) std::sync::Arc<euston_gateway::model::Origin>);
 
 /// The request extension that identifies the sender.
 #[derive(Debug, Clone)]

@@ -192,6 +192,49 @@ fn only_a_successful_project_or_the_flag_removes_authentication() {
 }
 
 #[test]
+fn a_changed_password_reaches_only_its_own_release() {
+    const OTHER: &str = "env.NAME = 'other'\ngateway.password-secret = 'other'";
+    /// `ada:other`
+    const OTHER_LOGIN: &str = "authorization: Basic YWRhOm90aGVy\r\n";
+    let Some(shop) = Shop::start() else { return };
+    let (session, gateway) = (&shop.session, shop.gateway);
+    session.prints(
+        "create secret generic other --from-literal username=ada --from-literal password=other",
+        "created",
+    );
+    shop.deploy(A, &[PRIVATE]).unwrap();
+    shop.is_private(A, "private");
+    // Both releases then have ready pods for a while.
+    session.prints(
+        r#"patch deployment shop -p {"spec":{"minReadySeconds":2}}"#,
+        "patched",
+    );
+    let (stop, stopped) = mpsc::channel::<()>();
+    let client = std::thread::spawn(move || {
+        while stopped.recv_timeout(Duration::from_millis(5)) == Err(mpsc::RecvTimeoutError::Timeout)
+        {
+            for (login, forbidden) in [(LOGIN, "Hello, other!"), (OTHER_LOGIN, "Hello, private!")] {
+                let response = request(gateway, A, login);
+                assert!(
+                    !response.contains(forbidden) && !response.contains(" 503 "),
+                    "{response}"
+                );
+            }
+        }
+    });
+    shop.deploy(A, &[OTHER, CRASHES]).unwrap_err();
+    shop.is_private(A, "private");
+    for check in ["", "rollout-check = true"] {
+        shop.deploy(A, &[OTHER, check]).unwrap();
+        shop.responds(A, OTHER_LOGIN, "Hello, other!");
+        shop.deploy(A, &[PRIVATE, check]).unwrap();
+        shop.is_private(A, "private");
+    }
+    drop(stop);
+    client.join().unwrap();
+}
+
+#[test]
 fn nodes_refuse_what_bypasses_a_private_release() {
     let Some(shop) = Shop::start() else { return };
     let (session, port) = (&shop.session, free_node_port());

@@ -38,7 +38,7 @@ pub(super) fn plan(
     labels.insert(ENDPOINT_SLICE_MANAGED_BY.to_owned(), MANAGER.to_owned());
     let frame = Frame {
         rollout: None,
-        is_private: false,
+        private: None,
         base: name,
         namespace: service.metadata.namespace.as_deref(),
         labels,

@@ -6,6 +6,7 @@ mod mirror;
 mod plan;
 #[cfg(test)]
 mod plan_tests;
+mod private;
 mod slices;
 mod topology;
 

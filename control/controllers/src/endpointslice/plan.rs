@@ -7,8 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use euston_api::labels::{ENDPOINT_SLICE_MANAGED_BY, SERVICE_NAME};
-use euston_api::release::PRIVATE;
-use euston_release::{application, is_private};
+use euston_release::application;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod, Service, ServicePort};
 use k8s_openapi::api::discovery::v1::{
     Endpoint, EndpointConditions, EndpointHints, EndpointSlice, ForNode, ForZone,
@@ -50,21 +49,6 @@ pub(super) fn selects(service: &Service, labels: &BTreeMap<String, String>) -> b
 /// Maps a node name to its zone.
 pub(super) type Zones<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Without pods the slices keep their value, because a warm standby may still respond.
-fn has_private_pod(pods: &[Arc<Pod>], existing: &[Arc<EndpointSlice>]) -> bool {
-    let mut running = pods
-        .iter()
-        .filter(|pod| !crate::pods::is_finished(pod))
-        .peekable();
-    match running.peek() {
-        Some(_) => running.any(|pod| is_private(&pod.metadata)),
-        None => (existing
-            .iter()
-            .flat_map(|slice| &slice.metadata.annotations))
-        .any(|all| all.contains_key(PRIVATE)),
-    }
-}
-
 /// Compares the endpoints of the selected `pods` with the `existing` slices.
 pub(super) fn plan(
     service: &Service,
@@ -82,7 +66,8 @@ pub(super) fn plan(
         labels: slice_labels(service),
         owner: Some(controller_reference(service)),
         rollout: canaries.annotation.as_deref(),
-        is_private: application(&service.metadata).is_some() && has_private_pod(pods, existing),
+        private: application(&service.metadata)
+            .and_then(|_| super::private::annotation(pods, existing)),
     };
     let (groups, placeholder) = if is_managed(service) {
         let family = families(service).swap_remove(0);

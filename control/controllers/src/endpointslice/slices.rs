@@ -50,7 +50,7 @@ pub(super) struct Frame<'a> {
     /// The annotation [`canary::SLICE`].
     pub(super) rollout: Option<&'a str>,
     /// The annotation [`PRIVATE`].
-    pub(super) is_private: bool,
+    pub(super) private: Option<String>,
 }
 
 impl Frame<'_> {
@@ -59,7 +59,7 @@ impl Frame<'_> {
         let mut is_changed = false;
         for (key, value) in [
             (canary::SLICE, self.rollout),
-            (PRIVATE, self.is_private.then_some("true")),
+            (PRIVATE, self.private.as_deref()),
         ] {
             let before = meta.annotations.as_ref().and_then(|all| all.get(key));
             if before.map(String::as_str) == value {

@@ -87,8 +87,8 @@ impl Reconciler<'_> {
         let pods = (self.shared.informers.pods).select(namespace, selector.iter(), |labels| {
             labels.get(APPLICATION) == selector.get(APPLICATION)
         });
-        let (stage, others) = rollout.stage(&pods);
-        match (status.due(stage, others.into_iter()), read) {
+        let (step, others) = rollout.step(&pods);
+        match (status.due(step, others.into_iter()), read) {
             (None, None) => Ok(Outcome::Ready),
             (None, Some(_)) => self.store(&status).await.map(|()| Outcome::Ready),
             (Some(step), Some(objects)) => self.advance(status, step, objects).await,
@@ -104,7 +104,8 @@ impl Reconciler<'_> {
     ) -> Result<Outcome, Error> {
         status.observe(&objects);
         let next = status.objects_at(&step, &objects);
-        let was_protected = objects.exposure().covers(&next.exposure());
+        let (before, after) = (objects.exposure(), next.exposure());
+        let was_protected = before.covers(&after) && !before.conflicts_with(&after);
         let writes = match objects.writes_to(&next) {
             Ok(writes) => writes,
             Err(occupied) => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use euston_api::owners;
 use euston_api::standby::{GRANT, Grant};
-use euston_release::{Exposure, Stage};
+use euston_release::{Exposure, Stage, Step};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
 
@@ -51,22 +51,32 @@ impl Rollout<'_> {
             || self.others.iter().any(has_release) && !self.latest.iter().any(has_release)
     }
 
-    /// The stage, and the other templates that have pods. `selected` are the pods that the application's Service selects.
-    pub(super) fn stage(&self, selected: &[Arc<Pod>]) -> (Stage, Vec<&PodTemplateSpec>) {
+    /// The step, and the other templates that have pods, those that serve first. `selected` are the pods that the application's Service selects.
+    pub(super) fn step(&self, selected: &[Arc<Pod>]) -> (Step, Vec<&PodTemplateSpec>) {
         let running = selected.iter().filter(|pod| !pods::is_finished(pod));
         let (own, left): (Vec<_>, Vec<_>) =
             running.partition(|pod| self.current.is_some_and(|set| owns(set, pod)));
         let annotations = self.deployment.metadata.annotations.as_ref();
         let standby = annotations.and_then(|all| Some(Grant::parse(all.get(GRANT)?).replica_set));
-        let others = Vec::from_iter(self.others.iter().filter(|set| {
+        let mut others = Vec::from_iter(self.others.iter().filter(|set| {
             is_active(set) || left.iter().any(|pod| owns(set, pod)) || set.metadata.name == standby
         }));
-        let serves = own
-            .iter()
-            .any(|pod| pods::is_ready(pod) && !pods::is_terminating(pod));
+        let is_serving = |pod: &Pod| pods::is_ready(pod) && !pods::is_terminating(pod);
+        others.sort_by_key(|set| {
+            (
+                !left.iter().any(|pod| owns(set, pod) && is_serving(pod)),
+                &set.metadata.name,
+            )
+        });
+        let serves = own.iter().any(|pod| is_serving(pod));
         let check = self.current.and_then(canary::state);
-        let is_alone = !others.iter().any(|set| is_active(set))
-            && check.is_none_or(|state| state.reason.is_accepted());
+        let is_accepted = check.is_none_or(|state| state.reason.is_accepted());
+        let has_others = others.iter().any(|set| is_active(set));
+        let is_alone = !has_others && is_accepted;
+        let takes_requests = match serves {
+            true => is_accepted || !left.iter().any(|pod| is_serving(pod)),
+            false => !has_others && left.is_empty(),
+        };
         let has_orphans = left
             .iter()
             .any(|pod| !others.iter().any(|set| owns(set, pod)));
@@ -79,6 +89,6 @@ impl Rollout<'_> {
             (false, _) => Stage::Starting,
         };
         let templates = others.iter().filter_map(|set| set.spec.template.as_ref());
-        (stage, templates.collect())
+        (Step::new(stage, takes_requests), templates.collect())
     }
 }

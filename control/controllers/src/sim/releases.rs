@@ -38,6 +38,7 @@ fn random_exposure(random: &mut Random) -> Value {
         json!({BASIC_AUTH_SECRET: "one"}),
         json!({BASIC_AUTH_SECRET: "two", CLIENT_RATE_LIMIT: "9/s"}),
         json!({AUTH_URL: "http://login"}),
+        json!({AUTH_URL: "http://other"}),
     ]);
     let mut all = json!({"port": random.pick(&[80, 80, 3000]), "domains": [random.pick(&["a.test", "b.test"])], "gateway": gateway});
     if gateway == json!({}) {
@@ -218,6 +219,17 @@ fn check_result(server: &Server, before: &Exposure, steps: &[bool]) -> Result<()
         live(server),
     );
     let mut wanted = truth(&spec["template"]);
+    let serving = server.with(|state| {
+        let working = state
+            .list("pods")
+            .filter(|pod| text(pod, "/spec/containers/0/image") != BROKEN);
+        Vec::from_iter(working.map(|pod| truth(pod)))
+    });
+    if !serving.is_empty() && serving.iter().all(|pod| pod.conflicts_with(&now)) {
+        return Err(format!(
+            "the pods have {serving:?}\nand the objects {now:?}"
+        ));
+    }
     let is_right = if before.authenticates() && !now.authenticates() && !steps.contains(&true) {
         false
     } else if spec["replicas"] == 0 {
@@ -228,7 +240,8 @@ fn check_result(server: &Server, before: &Exposure, steps: &[bool]) -> Result<()
             .iter()
             .all(|(key, value)| now.gateway.get(key) == Some(value));
         steps.len() > 1
-            || keeps_settings && (before.domains.is_empty() || now.domains == before.domains)
+            || (keeps_settings || serving.is_empty())
+                && (before.domains.is_empty() || now.domains == before.domains)
     } else {
         if steps.last() != Some(&true) {
             wanted.keep_authentication(&now);

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) const PREFIX: &str = "euston.dev/";
 
-const AUTHENTICATION: [&str; 2] = [BASIC_AUTH_SECRET, AUTH_URL];
+/// The annotations that decide which users have access.
+pub const AUTHENTICATION: [&str; 2] = [BASIC_AUTH_SECRET, AUTH_URL];
 /// A node port would bypass these.
 const PROTECTIONS: [&str; 7] = [
     BASIC_AUTH_SECRET,
@@ -207,6 +208,27 @@ impl Exposure {
         }
         if self.https == Https::Off && other.gateway.contains_key(FORCE_TLS) {
             self.https = other.https;
+        }
+    }
+
+    /// Whether both have a password, or both external authentication, but not the same.
+    pub fn conflicts_with(&self, other: &Self) -> bool {
+        let mut changed = self.clone();
+        changed.authenticate_like(other);
+        changed != *self
+    }
+
+    /// Takes the values of `other` where the two [conflict](Self::conflicts_with).
+    pub(crate) fn authenticate_like(&mut self, other: &Self) {
+        for key in AUTHENTICATION {
+            if let Some((own, value)) = self.gateway.get_mut(key).zip(other.gateway.get(key))
+                && own != value
+            {
+                own.clone_from(value);
+                if let Some(page) = other.gateway.get(AUTH_SIGNIN).filter(|_| key == AUTH_URL) {
+                    self.gateway.insert(AUTH_SIGNIN.to_owned(), page.clone());
+                }
+            }
         }
     }
 

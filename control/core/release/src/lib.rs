@@ -12,7 +12,9 @@ mod status;
 mod tests;
 
 pub use euston_api::release::RELEASE;
-pub use exposure::{Exposure, Https, Invalid, NodePort, application, is_private, tls_secret};
+pub use exposure::{
+    AUTHENTICATION, Exposure, Https, Invalid, NodePort, application, is_private, tls_secret,
+};
 pub use objects::{Action, Kind, Objects, Occupied, Write};
 pub use request::{REQUEST, Request, STATUS, carry_over};
 pub use status::{Cause, Stage, Status, Step};

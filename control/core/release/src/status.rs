@@ -40,17 +40,31 @@ pub enum Stage {
 
 /// What the exposure during a rollout depends on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Step {
     stage: Stage,
+    /// Whether the release could take all requests, or no other has pods. Its authentication then replaces a different one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    takes_requests: bool,
     /// The protections of the other releases that have pods, or are about to.
     #[serde(default, skip_serializing_if = "is_default")]
     others: Exposure,
 }
 
+impl Step {
+    pub fn new(stage: Stage, takes_requests: bool) -> Self {
+        let others = Exposure::default();
+        Self {
+            stage,
+            takes_requests,
+            others,
+        }
+    }
+}
+
 impl From<Stage> for Step {
     fn from(stage: Stage) -> Self {
-        let others = Exposure::default();
-        Self { stage, others }
+        Self::new(stage, false)
     }
 }
 
@@ -70,6 +84,9 @@ pub struct Status {
     /// What the previous release had; `None` once `target` applies.
     #[serde(skip_serializing_if = "is_default")]
     previous: Option<Exposure>,
+    /// Whether the authentication in `previous` is from an unfinished rollout, so that the pods that serve may have another.
+    #[serde(skip_serializing_if = "is_default")]
+    is_interrupted: bool,
     /// The step that the objects are at, until `target` applies.
     #[serde(skip_serializing_if = "is_default")]
     step: Option<Step>,
@@ -158,6 +175,10 @@ impl Status {
         Ok(Self {
             keeps_authentication: target.authenticates()
                 && !own.is_some_and(Exposure::authenticates),
+            is_interrupted: next
+                .previous
+                .as_ref()
+                .is_some_and(|earlier| next.is_interrupted || earlier.conflicts_with(&live)),
             declared,
             target,
             previous: (!is_withdrawn).then_some(previous),
@@ -229,10 +250,9 @@ impl Status {
     /// The step that the objects must be brought to, unless they are there. `others` are the other templates that have pods.
     pub fn due<'a>(
         &self,
-        stage: Stage,
+        mut step: Step,
         others: impl Iterator<Item = &'a PodTemplateSpec>,
     ) -> Option<Step> {
-        let mut step = Step::from(stage);
         step.others.node_port = NodePort::Any;
         let declared = others.filter_map(|template| Exposure::of(template).ok());
         for other in declared.filter(|other| *other != self.declared) {
@@ -247,9 +267,18 @@ impl Status {
         (!is_done).then_some(step)
     }
 
-    /// Notes what other clients have done to the Service.
+    /// Notes what other clients have done to the objects.
     pub fn observe(&mut self, objects: &Objects) {
         let live = objects.exposure();
+        if let Some(previous) = &mut self.previous
+            && self
+                .written
+                .as_ref()
+                .is_some_and(|ours| ours.conflicts_with(&live))
+        {
+            previous.authenticate_like(&live);
+            self.is_interrupted = false;
+        }
         let was_open = self.written.as_ref().is_some_and(Exposure::has_node_port);
         self.is_internal |= was_open && is_closed_by_hand(&live);
         self.is_internal &= live.port.is_some() && !live.has_node_port();
@@ -294,6 +323,11 @@ impl Status {
             }
         }
         if stage < Stage::Replaced {
+            wanted.authenticate_like(match step.takes_requests {
+                true => &self.target,
+                false if self.is_interrupted => &step.others,
+                false => previous,
+            });
             // These would override what protects the previous release.
             let added = objects.added_policy();
             for (key, is_added) in [
@@ -326,6 +360,15 @@ impl Status {
             Stage::Complete => false,
             // Exported manifests may still replace the Ingress.
             _ if self.keeps_authentication => true,
+            // The previous authentication returns if the new pods fail.
+            _ if step.others.conflicts_with(&self.target)
+                || self
+                    .previous
+                    .iter()
+                    .any(|one| one.conflicts_with(&self.target)) =>
+            {
+                true
+            }
             // The port returns if the new pods fail.
             Stage::Started => port.is_some_and(|port| port != self.target.port),
             // Nodes refuse requests while a private pod of a deleted application terminates.

@@ -76,7 +76,7 @@ impl App {
 
     fn reach(&mut self, stage: Stage, others: &[PodTemplateSpec]) -> Exposure {
         let status = self.status.as_mut().unwrap();
-        if let Some(step) = status.due(stage, others.iter()) {
+        if let Some(step) = status.due(stage.into(), others.iter()) {
             status.observe(&self.objects);
             self.objects = status.objects_at(&step, &self.objects);
             status.reach(step, &self.objects);

@@ -10,7 +10,7 @@ use super::routes::{Found, Routes};
 use crate::body::{Body, empty, full, plain, shed};
 use crate::error::SendError;
 use crate::extensions::Admitted;
-use crate::extensions::OpenRoute;
+use crate::extensions::OwnRoute;
 use crate::identify;
 use crate::message::{self, ClientTls};
 use crate::podnet::PodNet;
@@ -212,8 +212,8 @@ impl Connection {
             return response;
         }
         let origin = &entry.rule.origin;
-        if entry.is_ingress() && origin.precedence.name == to.name && !origin.policy.restricts() {
-            request.extensions_mut().insert(OpenRoute);
+        if entry.is_ingress() && origin.precedence.name == to.name {
+            request.extensions_mut().insert(OwnRoute(origin.clone()));
         }
         let port = port_ref(&to.port);
         match self

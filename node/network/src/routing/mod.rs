@@ -19,7 +19,7 @@ use crate::caller::{Caller, SendOptions};
 use crate::delivery::Delivery;
 use crate::egress::Egress;
 use crate::error::{SendError, failure_status};
-use crate::extensions::{Destination, OpenRoute, sender, sent_by};
+use crate::extensions::{Destination, OwnRoute, sender, sent_by};
 use crate::handler::Undelivered;
 use crate::message::add_forwarded;
 use crate::netpolicy::Peer;
@@ -373,8 +373,9 @@ impl Router {
             .splitter
             .target(&self.table, &service, Some(port));
         let (service, port) = target.unwrap_or((service, port));
-        let client = Client::remote(SocketAddr::new(client, 0), Peer::Address(client))
+        let mut client = Client::remote(SocketAddr::new(client, 0), Peer::Address(client))
             .of_service(service.tenant());
+        client.route = request.extensions().get().cloned();
         let connected = self
             .sockets
             .to_service(&service, port, scope, &client, false)
@@ -394,7 +395,10 @@ impl Router {
 }
 
 fn is_open_route(request: &Request<Body>) -> bool {
-    request.extensions().get::<OpenRoute>().is_some()
+    request
+        .extensions()
+        .get::<OwnRoute>()
+        .is_some_and(|route| !route.0.policy.restricts())
 }
 
 /// Prepares a pod's request to a port of a Service.

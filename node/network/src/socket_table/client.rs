@@ -19,6 +19,8 @@ pub(crate) struct Client<'a> {
     pub(crate) pod: Option<&'a Arc<PodPorts>>,
     /// The Service that an external client connects to.
     pub(crate) service: Option<Tenant>,
+    /// The Ingress of an upgrade request.
+    pub(crate) route: Option<crate::extensions::OwnRoute>,
 }
 
 impl Client<'_> {
@@ -29,6 +31,7 @@ impl Client<'_> {
             sender,
             pod: None,
             service: None,
+            route: None,
         }
     }
 

@@ -55,6 +55,7 @@ impl SocketRouter {
                 sender: self.policies.peer(caller.ip),
                 pod: Some(&ports),
                 service: None,
+                route: None,
             };
             if ip.is_loopback() || ip == caller.ip {
                 return self.local.to_own(&ports, &client, to).await;
@@ -193,7 +194,8 @@ impl SocketRouter {
         let mut deadline: Option<Instant> = None;
         loop {
             let service = current.as_deref().unwrap_or(service);
-            let picked = service.pick(Some(port), scope, client_ip, &tried);
+            let picked =
+                service.pick_for(client.route.as_ref(), Some(port), scope, client_ip, &tried);
             service
                 .check_private(scope, false)
                 .map_err(|error| io::Error::new(ErrorKind::PermissionDenied, error))?;

@@ -3,6 +3,8 @@
 use super::canary::{Check, Trial};
 use super::model::{Backend, ServiceDef, SliceDef};
 use super::outlier::Health;
+use super::private::Private;
+use crate::extensions::OwnRoute;
 use crate::hostname::dashed;
 use ahash::{AHashMap, AHashSet, RandomState};
 use std::net::{IpAddr, SocketAddr};
@@ -134,8 +136,8 @@ pub struct EndpointSet {
     headless: bool,
     /// Whether an endpoint is ready, and not merely serving while it terminates.
     any_ready: bool,
-    /// Whether they are for authenticated clients only.
-    pub(super) is_private: bool,
+    /// If there are any, the endpoints are for authenticated clients only.
+    pub(super) private: Vec<Arc<Private>>,
     check: Option<Arc<Check>>,
     /// The requests of the sets that this one has replaced.
     requests_before: u64,
@@ -281,7 +283,7 @@ impl EndpointSet {
         let addresses = hosts.all.iter().map(|e| e.addr.ip()).collect();
         Self {
             any_ready,
-            is_private: false,
+            private: Vec::new(),
             ports,
             hosts,
             addresses,
@@ -308,9 +310,31 @@ impl EndpointSet {
         counts.sum()
     }
 
+    /// `tried` and the endpoints that are withheld from an Ingress; `None` if none is withheld.
+    pub(super) fn excluded(
+        &self,
+        route: Option<&OwnRoute>,
+        port: Option<usize>,
+        tried: &Tried,
+    ) -> Option<Tried> {
+        let (policy, port) = (&route?.0.policy, self.ports.get(port?)?);
+        let withheld = self.private.iter().flat_map(|one| one.withheld(policy));
+        let found = withheld.flat_map(|ip| {
+            let all = port.all.iter().chain(&port.canaries).map(|one| one.addr);
+            all.filter(move |addr| addr.ip() == *ip)
+        });
+        let found = Vec::from_iter(found);
+        (!found.is_empty()).then(|| Tried([found, tried.0.clone()].concat()))
+    }
+
     /// The running rollout check.
     pub(super) fn check(&self) -> Option<&Arc<Check>> {
         self.check.as_ref()
+    }
+
+    pub(super) fn canary(&self, port: Option<usize>, tried: &Tried) -> Option<Arc<Endpoint>> {
+        let mut canaries = self.ports.get(port?)?.canaries.iter();
+        canaries.find(|one| !tried.contains(&one.addr)).cloned()
     }
 
     pub(super) fn is_canary(&self, ip: IpAddr) -> bool {

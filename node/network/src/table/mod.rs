@@ -15,6 +15,7 @@ pub mod names;
 mod outage;
 mod outlier;
 mod ports;
+mod private;
 #[cfg(test)]
 mod sim;
 #[cfg(test)]
@@ -36,6 +37,7 @@ pub(crate) use ports::{NodePort, Use};
 pub(crate) use window::{ConcurrencyPermit, Window};
 
 use crate::error::SendError;
+use crate::extensions::OwnRoute;
 use crate::standby::WarmStandbys;
 use crate::workload::Workload;
 use affinity::Sessions;
@@ -49,6 +51,7 @@ use k8s_openapi::api::core::v1::Service as ApiService;
 use k8s_openapi::api::discovery::v1::EndpointSlice as ApiSlice;
 use parking_lot::Mutex;
 use ports::{Claim, Own};
+use private::Private;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::AtomicBool;
@@ -117,7 +120,28 @@ impl Service {
         client: Option<IpAddr>,
         tried: &Tried,
     ) -> Option<Arc<Endpoint>> {
-        self.pick_in(&self.set.load(), port, scope, client, tried, false)
+        self.pick_for(None, port, scope, client, tried)
+    }
+
+    /// The same, without the pods that are withheld from the client's Ingress.
+    pub(crate) fn pick_for(
+        &self,
+        route: Option<&OwnRoute>,
+        port: Option<usize>,
+        scope: Scope,
+        client: Option<IpAddr>,
+        tried: &Tried,
+    ) -> Option<Arc<Endpoint>> {
+        let set = self.set.load();
+        let excluded = set.excluded(route, port, tried);
+        self.pick_in(
+            &set,
+            port,
+            scope,
+            client,
+            excluded.as_ref().unwrap_or(tried),
+            false,
+        )
     }
 
     /// The same for an HTTP request, which a running rollout check may send to its canary. The caller then finishes the trial.
@@ -130,6 +154,11 @@ impl Service {
         request: &http::Extensions,
     ) -> Option<(Arc<Endpoint>, Option<Trial>)> {
         let set = self.set.load();
+        if let Some(excluded) = set.excluded(request.get(), port, tried) {
+            let picked = self.pick_in(&set, port, scope, client, &excluded, true);
+            // The Ingress gets the new authentication just before the canary's check ends.
+            return Some((picked.or_else(|| set.canary(port, &excluded))?, None));
+        }
         let mut trial = None;
         if set.check().is_some()
             && let Some(class) = CallClass::of(request.get().copied())
@@ -146,7 +175,7 @@ impl Service {
     /// Refuses a client that bypasses the authentication of a private release; see [`PRIVATE`]. Call it after picking an endpoint,
     /// because the pod may be newer than the request.
     pub(crate) fn check_private(&self, scope: Scope, is_open_route: bool) -> Result<(), SendError> {
-        if (is_open_route || scope == Scope::External) && self.set.load().is_private {
+        if (is_open_route || scope == Scope::External) && !self.set.load().private.is_empty() {
             return Err(SendError::Denied {
                 to: format!("Service {}", self.id()),
                 why:
@@ -231,8 +260,8 @@ struct Index {
 struct Slot {
     service: Option<Arc<Service>>,
     slices: Vec<SliceDef>,
-    /// The names of those with the annotation [`PRIVATE`].
-    private: Vec<Arc<str>>,
+    /// Their annotations [`PRIVATE`], by name.
+    private: Vec<(Arc<str>, Arc<Private>)>,
 }
 
 impl Slot {
@@ -243,7 +272,7 @@ impl Slot {
         before: &EndpointSet,
     ) -> EndpointSet {
         let mut set = EndpointSet::compute(here, def, self.slices.iter(), before);
-        set.is_private = !self.private.is_empty();
+        set.private = self.private.iter().map(|(_, one)| one.clone()).collect();
         set
     }
 }
@@ -436,7 +465,7 @@ impl ServiceTable {
                 let annotations = slice.metadata.annotations.as_ref();
                 self.put_slice(
                     def,
-                    annotations.is_some_and(|all| all.contains_key(PRIVATE)),
+                    annotations.and_then(|all| Some(Private::parse(all.get(PRIVATE)?))),
                 );
             }
             // It may have lost its Service label.
@@ -450,7 +479,7 @@ impl ServiceTable {
         }
     }
 
-    fn put_slice(&self, def: SliceDef, is_private: bool) {
+    fn put_slice(&self, def: SliceDef, annotation: Option<Private>) {
         let mut writer = self.writer.lock();
         let id: Key = (def.namespace.clone(), def.name.clone());
         let key: Key = (def.namespace.clone(), def.service.clone());
@@ -463,8 +492,8 @@ impl ServiceTable {
             });
         }
         let private = &mut writer.slots.entry(key.clone()).or_default().private;
-        private.retain(|name| *name != def.name);
-        private.extend(is_private.then(|| def.name.clone()));
+        private.retain(|(name, _)| *name != def.name);
+        private.extend(annotation.map(|one| (def.name.clone(), Arc::new(one))));
         self.edit_slices(&mut writer, key, |slices| {
             // The API's endpoint replaces an early one.
             slices.retain(|slice| !def.backends.iter().any(|one| slice.is_early_for(one.ip)));
@@ -494,7 +523,7 @@ impl ServiceTable {
         let slot = writer.slots.entry(key.clone()).or_default();
         edit(&mut slot.slices);
         slot.private
-            .retain(|name| slot.slices.iter().any(|slice| slice.name == *name));
+            .retain(|(name, _)| slot.slices.iter().any(|slice| slice.name == *name));
         let rollout = SliceDef::rollout_of(slot.slices.iter()).map(Box::<str>::from);
         let Some(service) = slot.service.clone() else {
             if slot.slices.is_empty() {

@@ -205,7 +205,7 @@ impl ServiceTable {
             is_early: false,
             rollout: None,
         };
-        self.put_slice(slice, false);
+        self.put_slice(slice, None);
         let port = |(number, port): (usize, &HostPort)| PortDef {
             name: number.to_string().into(),
             port: port.port,

@@ -1,0 +1,36 @@
+//! The annotation [`euston_api::release::PRIVATE`] of an EndpointSlice.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use euston_gateway::annotations::{AUTH_URL, BASIC_AUTH_SECRET};
+use euston_gateway::policy::Policy;
+
+/// The pods that the application's Ingress must not reach, by its annotation and that annotation's value.
+#[derive(Debug)]
+pub(super) struct Private(BTreeMap<String, BTreeMap<String, Vec<IpAddr>>>);
+
+impl Private {
+    pub(super) fn parse(text: &str) -> Self {
+        Self(serde_json::from_str(text).unwrap_or_default())
+    }
+
+    /// The pods whose release has another authentication than this policy.
+    pub(super) fn withheld<'a>(&'a self, policy: &'a Policy) -> impl Iterator<Item = &'a IpAddr> {
+        let values = [
+            (
+                BASIC_AUTH_SECRET,
+                policy.basic_auth.as_ref().map(|auth| &*auth.secret),
+            ),
+            (
+                AUTH_URL,
+                policy.external_auth.as_ref().map(|auth| &*auth.url),
+            ),
+        ];
+        let lists = values.into_iter().filter_map(|(key, value)| {
+            let by_value = self.0.get(key)?;
+            by_value.get(value.unwrap_or_default()).or(by_value.get(""))
+        });
+        lists.flatten()
+    }
+}
