@@ -73,6 +73,7 @@ async fn the_top_level_of_python_gets_its_pods_settings() {
         ("envFrom", json!({"secretRef": {"name": "keys"}}), "hidden hidden False"),
         ("env", json!({"name": "PRESENT", "value": ""}), "development development True"),
         ("volumeMounts", json!({"name": "keys", "mountPath": "/run/keys"}), "hidden hidden False"),
+        ("args", json!("--key"), "development development False--key"),
     ]).await;
 }
 
@@ -91,5 +92,6 @@ async fn the_top_level_of_javascript_gets_its_pods_settings() {
         ("env", json!({"name": "PRESENT", "value": ""}), "development development development true production"),
         ("env", json!({"name": "NODE_ENV", "value": "test"}), "development development development false test"),
         ("volumeMounts", json!({"name": "keys", "mountPath": "/app/.env", "subPath": ".env"}), "development development file false production"),
+        ("args", json!("--key"), "development development development false production --key"),
     ]).await;
 }

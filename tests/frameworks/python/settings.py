@@ -2,6 +2,7 @@
 
 import os
 import random
+import sys
 import time
 from pathlib import Path
 
@@ -12,7 +13,7 @@ FILE = Path("/run/keys/SECRET_KEY")
 # A package keeps the value, as Django does.
 vars(flask).setdefault("key", FILE.read_text() if FILE.exists() else os.environ.get("SECRET_KEY", "development"))
 os.environ.setdefault("ASSIGNED", flask.key)
-SETTINGS = f"{flask.key} {os.environ['ASSIGNED']} {'PRESENT' in os.environ}"
+SETTINGS = f"{flask.key} {os.environ['ASSIGNED']} {'PRESENT' in os.environ}{''.join(sys.argv[1:])}"
 STARTED, CODES = time.time_ns(), random.Random()
 
 app.add_url_rule("/settings", "settings", lambda: SETTINGS)

@@ -67,6 +67,13 @@ const PYTHON_PACKAGES: &[&str] = &[
     "sanic",
     "tornado",
 ];
+const PYTHON_PROJECT_FILES: &[&str] = &[
+    "__init__.py",
+    "manage.py",
+    "requirements.txt",
+    "pyproject.toml",
+    "Pipfile",
+];
 /// Imports come first. Further on, a bundle for browsers may quote them.
 const IMPORT_CHARS_MAX: usize = 4096;
 
@@ -153,12 +160,22 @@ impl Site<'_> {
                 && (!self.with_pages.contains(directory) || CLIENT_OUTPUTS.iter().any(is_beside))
     }
 
+    /// A manual's samples are single files.
+    fn is_in_python_project(&self, name: &str) -> bool {
+        ancestors(name).any(|directory| {
+            PYTHON_PROJECT_FILES
+                .iter()
+                .any(|file| self.has(directory, file))
+        })
+    }
+
     fn may_be_source(&self, name: &str) -> bool {
         let is_read = |(top, _)| {
             (SOURCES.contains(&top) || FUNCTIONS.contains(&top)) && !self.has(top, "index.html")
         };
         match extension(name) {
             "php" => true,
+            "py" if self.is_in_python_project(name) => true,
             end => {
                 (end == "py" || SCRIPTS.contains(&end)) && name.split_once('/').is_none_or(is_read)
             }

@@ -73,6 +73,7 @@ fn the_sources_of_servers_are_found() {
         ),
         ("api/pay.js", "const key = process.env.KEY"),
         ("app.py", "\u{feff}import os, flask\r\n"),
+        ("blog/__init__.py", "from flask import Flask"),
         ("forms/contact.php", "<?php $password = 'a';"),
     ] {
         assert_eq!(
@@ -101,6 +102,7 @@ fn sites_about_servers_are_not_server_code() {
         ("bundle.js", &quoted),
         ("library.js", "factory(require('http'))"),
         ("api/client.js", "if (process.env.NODE_ENV) fetch('/')"),
+        ("guide/app.py", "import flask"),
         ("main.py", "from pyscript import document"),
     ] {
         assert_eq!(found("server", &format!("index.html {names}"), text), None);

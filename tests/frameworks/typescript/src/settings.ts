@@ -9,7 +9,7 @@ const shared = globalThis as { key?: string };
 shared.key ??= process.env.SECRET_KEY ?? "development";
 process.env.ASSIGNED ??= shared.key;
 const app = express();
-const settings = [shared.key, process.env.ASSIGNED, DESTRUCTURED, "PRESENT" in process.env, app.get("env")].join(" ");
+const settings = [shared.key, process.env.ASSIGNED, DESTRUCTURED, "PRESENT" in process.env, app.get("env"), ...process.argv.slice(2)].join(" ");
 const started = Date.now();
 
 app.get("/settings", (_, response) => response.send(settings));

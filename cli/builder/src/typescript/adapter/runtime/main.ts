@@ -3,6 +3,7 @@
 import "./globals.ts";
 import type { IncomingRequest, ResponseOutparam } from "wasi:http/types@0.2.12";
 import process from "../node/process.ts";
+import { getArguments } from "wasi:cli/environment@0.2.12";
 import { addVariables, containerVariables, resetVariables, wasUsedInBuild } from "./environment.ts";
 import { current, Exchange, type Fetch, fromFetch, type Handler } from "./exchange.ts";
 import { engineConsole } from "./globals.ts";
@@ -92,11 +93,13 @@ export async function prepare(): Promise<void> {
   build.output.length = 0;
 }
 
-/** Discards the snapshot's modules if they used a variable or a file that the container has and the build had not. */
+/** Discards the snapshot's modules if the container has arguments, or a variable or file that they used and the build had not. */
 function resume(): void {
   build.isRunning = false;
   const variables = containerVariables();
-  if (variables.some(([name]) => wasUsedInBuild(name)) || [...absentFiles.values()].some((exists) => exists())) {
+  const args = getArguments().slice(1);
+  process.argv.push(...args);
+  if (args.length > 0 || variables.some(([name]) => wasUsedInBuild(name)) || [...absentFiles.values()].some((exists) => exists())) {
     rewind();
     resetVariables();
     instantiate();
