@@ -9,5 +9,6 @@ data-dir: /var/lib/euston
 #   encryption-provider-config: /etc/euston/encryption.yaml
 
 # To join an existing cluster. The token is /var/lib/euston/tokens/server on its first server.
+# Remove both keys once this server has joined.
 #join: https://10.0.0.1:6443
 #token: /etc/euston/token
