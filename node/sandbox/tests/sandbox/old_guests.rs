@@ -232,6 +232,29 @@ async fn the_size_of_a_call_follows_the_memory_limit() {
     }
 }
 
+#[tokio::test]
+async fn the_copy_of_an_argument_counts_towards_the_memory_limit_during_its_call() {
+    let imports = r#"(import "wasi-outbound-http" "request" (func $request (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32)))"#;
+    // The guest has 12 MiB, and posts 10 MiB of them twice.
+    let post = "(call $request (i32.const 1) (local.get $body) (local.get $length) (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 0)
+        (i32.const 1) (i32.const 0) (i32.const 10485760) (i32.const 224))";
+    let guest = spin1(
+        imports,
+        &format!("(drop (memory.grow (i32.const 160))) {post} {post}"),
+    );
+    for (limit_mib, expect) in [(24, "200 "), (20, "out of memory")] {
+        let (container, _) = serve(&guest, Extensions::default(), |spec| {
+            spec.memory_limit_bytes = Some(limit_mib << 20);
+            spec.network = Arc::new(MockNetwork(|_: &Request<()>, _: &[u8]| {
+                Ok(Response::new(full("")))
+            }));
+        })
+        .await;
+        let response = send(&container, "POST", "/", "http://shop/").await;
+        assert!(response.contains(expect), "{response:.200}");
+    }
+}
+
 /// Responds with status 203, which in this candidate is an argument of the constructor.
 const WASI_2023_10_18: &str = r#"(component
     (import "wasi:http/types@0.2.0-rc-2023-10-18" (instance $http

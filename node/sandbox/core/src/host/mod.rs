@@ -1,5 +1,6 @@
 //! Host interfaces: one module for each [`Provider`] in the table of `euston-interfaces`.
 
+mod arguments;
 pub(crate) mod blobstore;
 mod config;
 pub mod databases;

@@ -9,6 +9,7 @@ mod wasmcloud;
 pub use storage::{BlobContent, BlobInfo, BlobName, BlobStorage, BlobUpload, Blobstore};
 
 use super::HasGuest;
+use crate::host::arguments;
 use crate::spec::LogLevel;
 use crate::state::Guest;
 use directory::{file_name, optional};
@@ -237,6 +238,7 @@ impl container::HostContainer for Guest {
 
     async fn delete_objects(&mut self, this: Resource<Container>, names: Vec<String>) -> Reply<()> {
         let container = self.table.get(&this)?.0.clone();
+        let _memory = arguments::charge(&self.limits, arguments::size_of_names(&names))?;
         let names: io::Result<_> = names.into_iter().map(valid).collect();
         call(self, |store| async move {
             store.storage.delete(container, names?).await

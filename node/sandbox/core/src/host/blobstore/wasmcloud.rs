@@ -246,7 +246,7 @@ impl<T> container::HostContainerWithStore<T> for HasGuest {
         this: Resource<Container>,
         names: Vec<String>,
     ) -> Reply<()> {
-        let bytes = size_of_val(&names[..]) + names.iter().map(String::len).sum::<usize>();
+        let bytes = crate::host::arguments::size_of_names(&names);
         let _memory = store.with(|mut store| store.get().limits.reserve(bytes as u64))?;
         let deleted = on_container(store, &this, |blobs, container| async move {
             let names: io::Result<_> = names.into_iter().map(valid).collect();

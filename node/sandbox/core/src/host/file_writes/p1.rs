@@ -1,8 +1,10 @@
 //! WASI 0.1. wasmtime's table of descriptor numbers is private, so [`Descriptors`] follows the calls that change it.
 
 use super::{Handle, Spaces, Target, check_move, check_size, reserve_entry};
+use crate::host::arguments;
 use crate::host::space::{Growth, Reservation, Space};
 use crate::host::wasip1::WASI_P1;
+use crate::state::Limited;
 use crate::state::ModuleGuest;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -84,14 +86,14 @@ fn path(memory: &GuestMemory<'_>, start: i32, length: i32) -> String {
     memory.as_cow_str(text).unwrap_or_default().into_owned()
 }
 
-/// Reserves the space for a write at `offset`, or at the file's position. wasmtime writes the first buffer that has data.
+/// Reserves the space, and the memory of wasmtime's copy, for a write at `offset`, or at the file's position. wasmtime writes the first buffer that has data.
 async fn reserve_write(
     guest: &mut ModuleGuest,
     memory: &mut GuestMemory<'_>,
     fd: i32,
     (buffers, count): (i32, i32),
     offset: Option<u64>,
-) -> io::Result<Option<Reservation>> {
+) -> io::Result<Option<(Reservation, Option<crate::limits::Reservation>)>> {
     let Some(Target { file, space }) = guest.descriptors.get(fd) else {
         return Ok(None);
     };
@@ -105,10 +107,10 @@ async fn reserve_write(
     };
     let offset = offset.or_else(|| guest.wasi.fd_tell(memory, fd.into()).ok());
     let offset = offset.filter(|_| !guest.descriptors.appends(fd));
-    space
-        .reserve(Growth::of_write(file, offset, bytes.into())?)
-        .await
-        .map(Some)
+    let copy = arguments::charge(guest.limits(), bytes as usize)
+        .map_err(|_| io::ErrorKind::OutOfMemory)?;
+    let growth = Growth::of_write(file, offset, bytes.into())?;
+    Ok(Some((space.reserve(growth).await?, copy)))
 }
 
 /// The handle that the next opened file gets: the table reuses the slot that was freed last.
@@ -126,6 +128,7 @@ fn next_handle(guest: &mut ModuleGuest, memory: &mut GuestMemory<'_>) -> wasmtim
 fn errno(error: &io::Error) -> i32 {
     (match error.kind() {
         io::ErrorKind::StorageFull => Errno::Nospc,
+        io::ErrorKind::OutOfMemory => Errno::Nomem,
         io::ErrorKind::CrossesDevices => Errno::Xdev,
         io::ErrorKind::InvalidInput => Errno::Inval,
         _ => Errno::Io,

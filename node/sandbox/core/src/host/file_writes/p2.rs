@@ -1,6 +1,8 @@
 //! WASI 0.2.
 
 use super::{Handle, Target, check_move, check_size, reserve_entry};
+use crate::host::arguments;
+use crate::limits::MemoryAccounts;
 use crate::state::Guest;
 use crate::{LogLevel, Output};
 use async_trait::async_trait;
@@ -33,6 +35,7 @@ pub(crate) fn link(types: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()
             types.func_wrap_async(concat!("[method]descriptor.", $name), |mut store, ($($argument,)+): ($($type,)+)| {
                 Box::new(async move {
                     let $guest = store.data_mut();
+                    let _memory = arguments::charge(&$guest.limits, 0 $(+ arguments::length(&$argument))+)?;
                     lower($body.await)
                 })
             })?;
@@ -142,6 +145,7 @@ fn stream(
             let state = State::Ready;
             let stream: DynOutputStream = Box::new(FileStream {
                 output: guest.services.output.clone(),
+                memory: guest.limits.accounts(),
                 target,
                 offset,
                 state,
@@ -159,6 +163,7 @@ struct FileStream {
     offset: Option<u64>,
     state: State,
     output: Arc<dyn Output>,
+    memory: MemoryAccounts,
 }
 
 enum State {
@@ -214,7 +219,20 @@ impl OutputStream for FileStream {
         }
         let next = self.offset.map(|at| at.saturating_add(bytes.len() as u64));
         let offset = std::mem::replace(&mut self.offset, next);
-        self.state = State::Writing(self.target.write(offset, bytes));
+        // As in wasmtime, a guest may write more than it was permitted.
+        let memory =
+            (bytes.len() > WRITE_BYTES_MAX).then(|| self.memory.reserve(bytes.len() as u64));
+        let memory = memory
+            .transpose()
+            .map_err(|error| StreamError::Trap(error.into()))?;
+        let write = self.target.write(offset, bytes);
+        self.state = State::Writing(match memory {
+            None => write,
+            Some(memory) => Box::pin(async move {
+                let _memory = memory;
+                write.await
+            }),
+        });
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! WASI 0.3.
 
 use super::{Handle, Target, check_move, check_size, reserve_entry};
+use crate::host::arguments;
 use crate::state::Guest;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -15,7 +16,7 @@ use wasmtime::component::{
 };
 use wasmtime_wasi::filesystem::WasiFilesystem;
 use wasmtime_wasi::p3::bindings::filesystem::types::{
-    DescriptorFlags, ErrorCode, HostDescriptorWithStore, OpenFlags, PathFlags,
+    DescriptorFlags, ErrorCode, HostDescriptorWithStore, NewTimestamp, OpenFlags, PathFlags,
 };
 use wasmtime_wasi::p3::filesystem::FilesystemResult;
 
@@ -41,11 +42,27 @@ pub(crate) fn link(types: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()
         ($name:literal, |$store:ident, $($argument:ident: $type:ty),+| $body:expr) => {
             types.func_wrap_concurrent(concat!("[method]descriptor.", $name), |store, ($($argument,)+): ($($type,)+)| {
                 Box::pin(async move {
+                    let bytes = 0 $(+ arguments::length(&$argument))+;
+                    let _memory = store.with(|mut store| arguments::charge(&store.data_mut().limits, bytes))?;
                     let $store = &store.with_getter::<WasiFilesystem>(Guest::file_view);
                     lower($body.await)
                 })
             })?;
         };
+    }
+    // These use no space, but a guest can have thousands of paths in flight.
+    macro_rules! forward {
+        ($($name:literal => $function:ident($($argument:ident: $type:ty),+);)+) => {
+            $(define!($name, |store, $($argument: $type),+| WasiFilesystem::$function(store, $($argument),+));)+
+        };
+    }
+    forward! {
+        "stat-at" => stat_at(dir: Handle, lookup: PathFlags, path: String);
+        "metadata-hash-at" => metadata_hash_at(dir: Handle, lookup: PathFlags, path: String);
+        "set-times-at" => set_times_at(dir: Handle, lookup: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp);
+        "readlink-at" => readlink_at(dir: Handle, path: String);
+        "remove-directory-at" => remove_directory_at(dir: Handle, path: String);
+        "unlink-file-at" => unlink_file_at(dir: Handle, path: String);
     }
     define!("open-at", |store,
                         dir: Handle,

@@ -123,7 +123,7 @@ impl Bucket {
         let (mut listing, mut after) = (Listing::default(), None);
         loop {
             let (keys, cursor) = self.page(after).await?;
-            let bytes = size_of_val(&keys[..]) + keys.iter().map(String::len).sum::<usize>();
+            let bytes = crate::host::arguments::size_of_names(&keys);
             let memory = accounts.reserve(bytes as u64);
             listing
                 .memory
@@ -176,6 +176,7 @@ macro_rules! bucket_methods {
             key: String,
             value: Vec<u8>,
         ) -> Reply<(), $error> {
+            let _memory = $crate::host::arguments::charge(&self.limits, key.len() + value.len())?;
             reply(self.table.get(&bucket)?.set(vec![(key, value)]).await)
         }
 
@@ -219,6 +220,8 @@ macro_rules! draft_functions {
                 bucket: Resource<Bucket>,
                 pairs: Vec<(String, Vec<u8>)>,
             ) -> Reply<(), Error> {
+                let sizes = pairs.iter().map(|(key, value)| key.len() + value.len());
+                let _memory = $crate::host::arguments::charge(&self.limits, sizes.sum())?;
                 reply(self.table.get(&bucket)?.set(pairs).await)
             }
 

@@ -112,6 +112,7 @@ impl atomics::Host for Guest {
             version,
             ..
         } = self.table.delete(cas)?;
+        let _memory = crate::host::arguments::charge(&self.limits, value.len())?;
         let swapped = bucket
             .backend
             .swap(&bucket.name, key.clone(), version, value.into())

@@ -2,6 +2,7 @@
 
 use super::KeyValueError;
 use super::bucket::{Bucket, Reply, reply};
+use crate::host::arguments;
 use crate::host::spin1::v1::key_value::{Error, Host};
 use crate::host::spin1::{close, resource};
 use crate::state::Guest;
@@ -37,6 +38,7 @@ impl Host for Guest {
     }
 
     async fn set(&mut self, store: u32, key: String, value: Vec<u8>) -> Reply<(), Error> {
+        let _memory = arguments::charge(&self.limits, key.len() + value.len())?;
         reply(bucket!(self, store).set(vec![(key, value)]).await)
     }
 

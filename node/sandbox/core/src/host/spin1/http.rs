@@ -4,6 +4,7 @@ use super::call::{Call, Failure, failure};
 use super::gzip;
 use super::v1::http::Host;
 use super::v1::http_types::{HttpError, Method, Request, Response};
+use crate::host::arguments;
 use crate::http::buffer::{BODY_BYTES_MAX, Buffer};
 use crate::spec::LogLevel;
 use crate::state::Guest;
@@ -55,6 +56,10 @@ impl Host for Guest {
         &mut self,
         request: Request,
     ) -> wasmtime::Result<Result<Response, HttpError>> {
+        let _memory = arguments::charge(
+            &self.limits,
+            request.uri.len() + request.body.as_ref().map_or(0, Vec::len),
+        )?;
         Ok(send(self, request).await.map_err(|(code, reason)| {
             // The guest's error code carries no reason.
             let message = format!("an outgoing request failed: {reason}");
