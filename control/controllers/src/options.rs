@@ -39,7 +39,7 @@ pub struct Options {
     pub node_monitor_grace: Duration,
     /// Terminated pods kept in the cluster; the oldest above this are deleted. 0 keeps all. Default 12,500.
     pub terminated_pods_max: usize,
-    /// A node must be gone for this long before its pods are removed. Default 40 s.
+    /// A node must be gone for this long before its pods are removed, except replicas that can run elsewhere. Default 40 s.
     pub missing_node_grace: Duration,
     /// The network from which nodes' pod ranges are allocated, as address and prefix length.
     /// Existing nodes keep their ranges. Default 240.0.0.0/5: only agents use pod addresses, no

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_api::labels::TAINT_OUT_OF_SERVICE;
+use euston_api::owners;
 use euston_client::{
     Api, EventRecorder, EventType, Next, ObjectKey, WorkQueue, reference, run_workers,
 };
+use euston_heartbeat::has_claims;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use serde_json::json;
@@ -26,6 +28,8 @@ use crate::writes;
 enum Work {
     /// Check one pod.
     Pod(ObjectKey),
+    /// The same, for a pod that does not wait for its deleted node to register again.
+    Replica(ObjectKey),
     /// Check the number of finished pods.
     Finished,
 }
@@ -52,11 +56,18 @@ pub(super) async fn run(shared: Arc<Shared>) {
             }
         }
     });
+    let missing_since = MissingSince::default();
     shared.informers.nodes.on_change({
         let queue = queue.clone();
         let pods = shared.informers.pods.clone();
-        let grace = shared.options.missing_node_grace;
+        let (missing_since, grace) = (missing_since.clone(), shared.options.missing_node_grace);
         move |delta| {
+            if let (Some(node), None) | (None, Some(node)) = (delta.old, delta.new) {
+                let name = node.metadata.name.as_ref();
+                missing_since
+                    .lock()
+                    .retain(|other, since| Some(other) != name && since.elapsed() < grace * 10);
+            }
             if let Some(node) = delta.new.filter(|node| is_off(node))
                 && !delta.old.is_some_and(|old| is_off(old))
             {
@@ -68,8 +79,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
             if let (Some(gone), None) = (delta.old, delta.new) {
                 for pod in pods.by_index(BY_NODE, gone.metadata.name.as_deref().unwrap_or_default())
                 {
-                    // The grace period gives a node time to register again.
-                    queue.add_after(Work::Pod(ObjectKey::of(&pod.metadata)), grace);
+                    let key = ObjectKey::of(&pod.metadata);
+                    queue.add(match is_replaced_at_once(&pod, gone) {
+                        true => Work::Replica(key),
+                        false => Work::Pod(key),
+                    });
                 }
             }
         }
@@ -77,13 +91,18 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let collector = Arc::new(PodCollector {
         recorder: EventRecorder::new(shared.client.clone(), "pod-garbage-collector", None),
         shared: shared.clone(),
-        missing_since: parking_lot::Mutex::default(),
+        missing_since,
     });
     let reconcile = move |work: Work| {
         let collector = collector.clone();
         async move {
             match work {
-                Work::Pod(key) => collector.look_at(&key).await,
+                Work::Pod(key) => {
+                    collector
+                        .look_at(&key, collector.shared.options.missing_node_grace)
+                        .await
+                }
+                Work::Replica(key) => collector.look_at(&key, Duration::ZERO).await,
                 Work::Finished => collector.thin_out().await,
             }
         }
@@ -106,15 +125,29 @@ fn is_off(node: &Node) -> bool {
     !is_ready(node) && taints.any(|taint| taint.key == TAINT_OUT_OF_SERVICE)
 }
 
+/// Whether a pod of a deleted node is replaced as after the node's loss. An agent that was still ready may run a StatefulSet's pod.
+fn is_replaced_at_once(pod: &Pod, deleted: &Node) -> bool {
+    !has_claims(pod)
+        && owners::controller_of(&pod.metadata).is_some_and(|owner| match owner.kind.as_str() {
+            "ReplicaSet" | "ReplicationController" => true,
+            "StatefulSet" => !is_ready(deleted),
+            _ => false,
+        })
+}
+
+/// When each node was first found missing.
+type MissingSince =
+    Arc<parking_lot::Mutex<std::collections::HashMap<String, tokio::time::Instant>>>;
+
 struct PodCollector {
     shared: Arc<Shared>,
     recorder: EventRecorder,
-    /// When each node was first found missing. An entry exists while its pods are being checked.
-    missing_since: parking_lot::Mutex<std::collections::HashMap<String, tokio::time::Instant>>,
+    missing_since: MissingSince,
 }
 
 impl PodCollector {
-    async fn look_at(&self, key: &ObjectKey) -> Result<Next, Error> {
+    /// `grace` gives a missing node time to register.
+    async fn look_at(&self, key: &ObjectKey, grace: Duration) -> Result<Next, Error> {
         let Some(pod) = self.shared.informers.pods.get_key(key) else {
             return Ok(Next::Done);
         };
@@ -145,11 +178,7 @@ impl PodCollector {
             .entry(node.to_owned())
             .or_insert_with(tokio::time::Instant::now)
             .elapsed();
-        let left = self
-            .shared
-            .options
-            .missing_node_grace
-            .saturating_sub(missing_for);
+        let left = grace.saturating_sub(missing_for);
         if !left.is_zero() {
             return Ok(Next::After(left));
         }

@@ -92,6 +92,9 @@ pub(crate) fn follow_nodes(sync: NodeSync, informers: &Informers) {
                 }
             }
             None => {
+                if name == sync.config.node_name {
+                    tracing::warn!("this node was deleted, so its pods are removed; stop the agent, or it registers again within 5 minutes");
+                }
                 sync.net.remove_node(name);
                 sync.net.set_lost(name, false);
                 transport.set(name, None);
