@@ -41,7 +41,12 @@ impl Request<'_> {
         };
         // Nodes may still have the lines of a deleted application of this name.
         let created = text(&self.app.object["metadata"]["creationTimestamp"]);
-        let since = self.since.max(created.parse().ok());
+        let since = self.since.max(
+            created
+                .parse()
+                .ok()
+                .filter(|time| *time <= Timestamp::now()),
+        );
         let pairs = [
             ("sinceTime", since.map(|time| time.to_string())),
             ("tailLines", self.tail.map(|tail| tail.to_string())),
@@ -122,8 +127,15 @@ pub(super) async fn run(session: &Session, args: &LogsArgs) -> anyhow::Result<()
             Err(error) if request.cursor.is_none() => return Err(error),
             Err(error) => Some(format!("{}; retrying", output::sentence(&error))),
             Ok(logs) => {
-                if logs.gap {
+                if logs.gap && request.cursor.is_some() {
                     eprintln!("warning: lines were dropped before they could be read");
+                } else if logs.gap {
+                    let more = if args.access {
+                        ""
+                    } else {
+                        "; `kubectl logs POD` has more"
+                    };
+                    eprintln!("warning: nodes keep only the most recent lines{more}");
                 }
                 if args.access
                     && logs.lines.is_empty()

@@ -55,6 +55,7 @@ pub(super) async fn follow(api: Api<Pod>, selector: String, name: String, format
             let mut params = LogParams {
                 container: Some(name.clone()),
                 follow: true,
+                timestamps: true,
                 tail_lines: Some(TAIL_LINES),
                 since_time: interrupted.remove(&run).flatten(),
                 ..LogParams::default()
@@ -96,12 +97,20 @@ async fn stream(
         .await?
         > 0
     {
-        let text = format!("[{pod}] {}\n", String::from_utf8_lossy(&line).trim_end());
+        let text = String::from_utf8_lossy(&line);
+        // The rest of a long line has no timestamp.
+        let dated = text
+            .split_once(' ')
+            .and_then(|(time, rest)| Some((time.parse().ok()?, rest)));
+        params.since_time = dated.map(|(time, _)| time).or(params.since_time);
+        let text = format!(
+            "[{pod}] {}\n",
+            dated.map_or(&*text, |(_, rest)| rest).trim_end()
+        );
         match format {
             Format::Text => output::log(&text)?,
             Format::Json => eprint!("{text}"),
         }
-        params.since_time = Some(jiff::Timestamp::now());
         line.clear();
     }
     Ok(())

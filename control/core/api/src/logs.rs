@@ -13,7 +13,7 @@ pub const TRAPS_MAX: usize = 10;
 /// A line of output, without its line feed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
-    /// When it was written, by its node's clock.
+    /// When it was written.
     pub time: Timestamp,
     /// The pod, or the ReplicaSet of a warm standby.
     pub pod: String,
@@ -30,7 +30,7 @@ pub struct Line {
 /// A guest trapped or ran out of memory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trap {
-    /// When it happened, by its node's clock.
+    /// When it happened.
     pub time: Timestamp,
     /// The pod, or the ReplicaSet of a warm standby.
     pub pod: String,
@@ -64,7 +64,7 @@ pub struct Logs {
     pub traps: Vec<Trap>,
     /// A request with this parameter `cursor` returns only later lines and traps.
     pub cursor: String,
-    /// Whether lines after the request's cursor are missing.
+    /// Whether requested lines are missing.
     pub gap: bool,
     /// The nodes that did not respond.
     pub unavailable: Vec<String>,

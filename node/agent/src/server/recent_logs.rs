@@ -1,6 +1,7 @@
 //! The route for the recent output of a workload.
 
 use super::{Api, MASTERS, refusal};
+use crate::logs::recent::clock::Clocks;
 use axum::Router;
 use axum::extract::{Extension, Path, Query, State};
 use axum::http::{StatusCode, header};
@@ -18,8 +19,12 @@ pub(super) fn routes() -> Router<Api> {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Params {
-    /// A position, or a time in nanoseconds since 1970.
+    /// From a server of 0.3.0: the later of `position` and `since`.
     after: i64,
+    position: Option<i64>,
+    /// Both are by the server's clock, in nanoseconds since 1970.
+    since: i64,
+    now: Option<i64>,
     tail_lines: Option<usize>,
 }
 
@@ -34,7 +39,11 @@ async fn read(
     }
     let (workload, tail) = ([&*namespace, &*kind, &*name], params.tail_lines);
     let logs = api.manager.recent_logs();
-    let logs = logs.read(workload, params.after, tail.unwrap_or(usize::MAX));
+    let clocks = Clocks::compare(params.now);
+    let after = params.position.map_or(params.after, |position| {
+        clocks.after(position, params.since)
+    });
+    let logs = clocks.convert(logs.read(workload, after, tail.unwrap_or(usize::MAX)));
     match serde_json::to_vec(&logs) {
         Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),

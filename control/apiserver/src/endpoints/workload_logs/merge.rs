@@ -58,11 +58,12 @@ impl Options {
         Ok(options)
     }
 
-    /// The query string for a node.
+    /// The query string for a node. One of 0.3.0 knows only `after`, and compares it with its own clock.
     pub(super) fn node_query(&self, node: &str) -> String {
         let position = self.cursor.as_ref().and_then(|cursor| cursor.get(node));
         let after = position.map_or(self.since, |position| self.since.max(*position));
-        format!("after={after}&tailLines={}", self.tail)
+        let (tail, since, position) = (self.tail, self.since, position.unwrap_or(&0));
+        format!("after={after}&tailLines={tail}&since={since}&position={position}")
     }
 }
 
@@ -117,13 +118,14 @@ impl<'a> Merge<'a> {
         let newest = logs.lines.iter().rev().take(self.options.tail);
         let excess = logs.lines.len() - newest.take_while(fits).count();
         logs.lines.drain(..excess);
-        logs.gap |= previous.is_some() && (response.gap || excess > 0);
+        logs.gap |= response.gap || excess > 0;
     }
 
     /// The response.
     pub fn finish(mut self) -> Logs {
         let parts = self.cursor.iter().map(|(node, at)| format!("{node}:{at}"));
         self.logs.cursor = Vec::from_iter(parts).join(",");
+        self.logs.gap &= self.options.cursor.is_some() || self.logs.lines.len() < self.options.tail;
         self.logs.unavailable.sort();
         self.logs
     }
@@ -183,7 +185,8 @@ mod tests {
         let queries = ["a", "b", "c"].map(|node| next.as_ref().unwrap().node_query(node));
         assert_eq!(
             queries,
-            [8, 6, 6].map(|after| format!("after={after}&tailLines=10000"))
+            [(8, 8), (6, 4), (6, 0)]
+                .map(|(after, at)| format!("after={after}&tailLines=10000&since=6&position={at}"))
         );
     }
 

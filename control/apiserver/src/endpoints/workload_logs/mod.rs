@@ -170,7 +170,11 @@ async fn fetch(
     }
     let request = async {
         let agent = Agent::of(registry.table(), client, &node)?;
-        let request = Request::get(path).body(no_body());
+        let request = Request::get(format!(
+            "{path}&now={}",
+            jiff::Timestamp::now().as_nanosecond()
+        ))
+        .body(no_body());
         let request = request.map_err(ApiError::internal)?;
         let response = agent.send(request, NODE_TIMEOUT, WHAT).await?;
         if response.status() != StatusCode::OK {

@@ -2,7 +2,7 @@
 
 use super::RecentLogs;
 use super::buffer::Origin;
-use super::output::now;
+use super::clock::now;
 use crate::logs::format::Stream;
 use euston_gateway::model::ACCESS_LOG_KIND;
 use euston_network::internal::AccessLog;

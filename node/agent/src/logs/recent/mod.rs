@@ -3,6 +3,7 @@
 
 mod access;
 mod buffer;
+pub(crate) mod clock;
 mod output;
 
 use ahash::AHashMap;

@@ -2,9 +2,9 @@
 
 use super::RecentLogs;
 use super::buffer::{Buffer, Origin};
+use super::clock::now;
 use crate::logs::format::{PIECE_BYTES_MAX, Stream};
 use euston_sandbox::{Output, StdStream};
-use k8s_openapi::jiff::Timestamp;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
@@ -31,10 +31,6 @@ fn is_trap_report(bytes: &[u8]) -> bool {
     let has_cause = || (0..bytes.len()).any(|at| is_report(&bytes[at..]));
     bytes.len() <= PIECE_BYTES_MAX
         && (is_report(bytes) || bytes.starts_with(b"ERROR ") && has_cause())
-}
-
-pub(super) fn now() -> i64 {
-    i64::try_from(Timestamp::now().as_nanosecond()).unwrap_or_default()
 }
 
 impl<O> RecordedOutput<O> {
