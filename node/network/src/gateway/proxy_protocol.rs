@@ -24,6 +24,9 @@ pub(super) struct Proxied {
     pub(super) tls: bool,
 }
 
+/// Version 2 with the command `LOCAL`.
+const LOCAL: u8 = 0x20;
+
 /// How a connection starts.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Start {
@@ -61,6 +64,12 @@ pub(super) fn parse(header: &[u8]) -> Option<Start> {
             v1::Addresses::Tcp6(both) => (both.source_address.into(), both.destination_port, false),
             v1::Addresses::Unknown => return Some(Start::Unknown),
         }
+    } else if matches!(
+        header.strip_prefix(v2::PROTOCOL_PREFIX),
+        Some([LOCAL, _, _, _, ..])
+    ) {
+        // The parser would check the family, which this command ignores.
+        return Some(Start::Unknown);
     } else {
         let header = v2::Header::try_from(header).ok()?;
         let tls = header.tlvs().map_while(Result::ok).any(|one| {
@@ -68,7 +77,6 @@ pub(super) fn parse(header: &[u8]) -> Option<Start> {
                 && one.value.first().is_some_and(|bits| bits & CLIENT_SSL != 0)
         });
         match header.addresses {
-            _ if header.command == v2::Command::Local => return Some(Start::Unknown),
             v2::Addresses::IPv4(both) => (both.source_address.into(), both.destination_port, tls),
             v2::Addresses::IPv6(both) => (both.source_address.into(), both.destination_port, tls),
             _ => return Some(Start::Unknown),
@@ -121,6 +129,10 @@ pub(super) mod tests {
             );
         }
         assert_eq!(parse(b"PROXY UNKNOWN\r\n"), Some(Start::Unknown));
+        assert_eq!(
+            parse(&[v2::PROTOCOL_PREFIX, b"\x20\x11\0\0"].concat()),
+            Some(Start::Unknown)
+        );
         for request in ["PROPFIND / HTTP/1.1", "PRI * HTTP/2.0", "\x16\x03\x01"] {
             assert_eq!(length(request.as_bytes()), Some(0));
         }
