@@ -76,6 +76,12 @@ fn main() -> ExitCode {
         return printed.map_or_else(|error| usage_error(&error), |()| ExitCode::SUCCESS);
     }
     logging::start(&cli.global.logging, cli.global.verbose);
+    if matches!(
+        cli.command,
+        Command::Server(_) | Command::Agent(_) | Command::Store(_) | Command::Dev(_)
+    ) {
+        logging::never_block();
+    }
     let logging = cli.global.logging.clone();
     let result = executor::block_on(async {
         let running = AssertUnwindSafe(Box::pin(run(cli, &arguments, &mut inheritance)));

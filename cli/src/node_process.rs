@@ -22,7 +22,7 @@ pub(crate) unsafe fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            eprintln!("error: {}", output::sentence(&error));
+            logging::print_error(&output::sentence(&error));
             ExitCode::FAILURE
         }
     }
@@ -56,6 +56,7 @@ unsafe fn set_up() -> anyhow::Result<Setup> {
     // SAFETY: there is no other thread yet.
     let (setup, warnings) = unsafe { Setup::new(config, spec.confinement) }?;
     logging::start(&cli.global.logging, cli.global.verbose);
+    logging::never_block();
     for warning in warnings {
         tracing::warn!("{warning}; run it with --no-agent if you do not trust all images");
     }

@@ -18,6 +18,7 @@ mod events;
 mod failure;
 mod last_copy;
 mod limits;
+mod machine_faults;
 mod members;
 mod messaging;
 mod node_process;

@@ -14,6 +14,8 @@ use crate::common::sessions::{self, Session};
 use crate::common::{kubeconfig_file, proxy, retries};
 
 pub(super) const DEFAULT_NAMESPACE: &str = "default";
+/// Shorter than the commands' own limits, whose messages cannot name the cause.
+const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(12);
 
 /// Where a client's configuration comes from.
 #[derive(Debug, PartialEq, Eq)]
@@ -268,16 +270,21 @@ async fn load(
     }
     config.proxy_url = proxy::choose(proxy_url.as_deref(), &config.cluster_url)
         .with_context(|| format!("cannot use the proxy for the kubeconfig {shown}"))?;
-    let url = config.cluster_url.to_string();
+    let url = config
+        .cluster_url
+        .to_string()
+        .trim_end_matches('/')
+        .to_owned();
     config.default_retry = false;
+    config.connect_timeout = Some(CONNECT_TIMEOUT);
     let client = Client::try_from(config)
-        .map(retries::add)
+        .map(|client| retries::add(client, url.clone()))
         .with_context(|| format!("cannot make a client from the kubeconfig {shown}"))?;
     Ok(Connection {
         context,
         is_context_named,
         contexts,
-        ..Connection::new(client, url.trim_end_matches('/').to_owned())
+        ..Connection::new(client, url)
     })
 }
 

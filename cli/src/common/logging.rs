@@ -2,9 +2,11 @@
 
 mod fold;
 
-use std::io::IsTerminal;
+use std::backtrace::Backtrace;
+use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
+use euston_platform::stdio::{STDERR, STDOUT};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
@@ -47,10 +49,10 @@ pub(crate) fn start(options: &LoggingArgs, verbose: u8) {
     let filter = custom.unwrap_or_else(|| EnvFilter::new(asked));
     // See <https://no-color.org>.
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-    let output = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let output = tracing_subscriber::fmt::layer().with_writer(|| Log);
     let output = match options.log_format {
         LogFormat::Text => output
-            .with_ansi(!is_plain && std::io::stderr().is_terminal())
+            .with_ansi(!is_plain && io::stderr().is_terminal())
             .boxed(),
         LogFormat::Json => output.json().boxed(),
     };
@@ -62,9 +64,55 @@ pub(crate) fn start(options: &LoggingArgs, verbose: u8) {
     let _ = tracing::subscriber::set_global_default(subscriber);
 }
 
-/// Logs the remaining counts of folded messages.
+/// From now on, no log line, panic or result waits for its reader. A stalled journal would otherwise stop any thread.
+pub(crate) fn never_block() {
+    let report = |lines| {
+        tracing::warn!(
+            lines,
+            "dropped log lines, because they could not be written"
+        )
+    };
+    // On a terminal, results must stay in order with progress messages.
+    let stdout = (!io::stdout().is_terminal()).then(|| STDOUT.start(io::stdout(), drop));
+    if let Err(error) = STDERR.start(io::stderr(), report).and(stdout.transpose()) {
+        return tracing::warn!(%error, "cannot start the log's thread, so logging may block");
+    }
+    std::panic::set_hook(Box::new(|panic| {
+        let thread = std::thread::current();
+        let mut text = format!(
+            "thread '{}' {panic}\n",
+            thread.name().unwrap_or("<unnamed>")
+        );
+        if std::env::var_os("RUST_BACKTRACE").is_some_and(|value| value != "0") {
+            text += &Backtrace::force_capture().to_string();
+        }
+        STDERR.push(text.as_bytes());
+        // The process may end next.
+        STDERR.flush();
+    }));
+}
+
+/// Gets one write for each event.
+struct Log;
+
+impl Write for Log {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if !STDERR.push(line) {
+            io::stderr().write_all(line)?;
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Logs the remaining counts of folded messages, and writes what is queued.
 pub(crate) fn flush() {
     fold::flush();
+    STDOUT.flush();
+    STDERR.flush();
 }
 
 /// The same, and the error that ends the process.
@@ -77,7 +125,15 @@ pub(crate) fn finish(options: &LoggingArgs, result: anyhow::Result<()>) -> ExitC
     if options.log_format == LogFormat::Json && tracing::enabled!(tracing::Level::ERROR) {
         tracing::error!("{message}");
     } else {
-        eprintln!("error: {message}");
+        print_error(&message);
     }
+    flush();
     ExitCode::FAILURE
+}
+
+pub(crate) fn print_error(message: &str) {
+    let line = format!("error: {message}\n");
+    // There is no other place to report a failure.
+    let _ = Log.write_all(super::terminal::for_stream(&io::stderr(), &line).as_bytes());
+    STDERR.flush();
 }

@@ -2,10 +2,11 @@
 
 use std::io::{BufRead, IsTerminal, Read, Write};
 
-pub(crate) use euston_machine::describe::{sentence, size};
+pub(crate) use euston_machine::describe::size;
 use serde::Serialize;
 
 use crate::common::terminal;
+pub(crate) use crate::common::unreachable::sentence;
 
 /// A wider cell shifts the rest of its own row, instead of padding every other row.
 const COLUMN_WIDTH_MAX: usize = 256;
@@ -76,6 +77,9 @@ pub(crate) fn list(items: &[String]) -> anyhow::Result<()> {
 }
 
 fn write(bytes: &[u8]) -> anyhow::Result<()> {
+    if euston_platform::stdio::STDOUT.push(bytes) {
+        return Ok(());
+    }
     let mut out = std::io::stdout().lock();
     out.write_all(bytes)?;
     out.flush()?;

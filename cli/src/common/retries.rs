@@ -15,12 +15,17 @@ use tower::{BoxError, ServiceExt};
 /// Longer than the store's default request timeout, so that a request that a leader change has failed is repeated.
 const WINDOW: Duration = Duration::from_secs(15);
 
-/// Adds retries to a client that has none.
-pub(crate) fn add(client: Client) -> Client {
+/// Adds retries to a client that has none, and explains failures to connect to `server`.
+pub(crate) fn add(client: Client, server: String) -> Client {
     let namespace = client.default_namespace().to_owned();
     let send = tower::service_fn(move |request| {
-        let client = client.clone();
-        async move { client.send(request).await.map_err(BoxError::from) }
+        let (client, server) = (client.clone(), server.clone());
+        async move {
+            client
+                .send(request)
+                .await
+                .map_err(|error| super::unreachable::explain(&server, error))
+        }
     });
     let retrying = tower::service_fn(move |request| {
         let policy = WithinWindow {
@@ -76,7 +81,7 @@ mod tests {
                     Response::builder().status(status).body(Body::empty())
                 }
             });
-            let client = add(Client::new(server, "default"));
+            let client = add(Client::new(server, "default"), String::new());
             for _ in 0..2 {
                 let response = client.send(Request::new(Body::empty())).await.unwrap();
                 assert_eq!(response.status().as_u16(), status);

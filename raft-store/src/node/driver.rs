@@ -104,10 +104,12 @@ impl Driver {
 
     /// Serves until it is told to stop, or has to.
     pub(super) fn run(&mut self) {
+        // A turn waits for a heartbeat interval at most, also without requests or a quorum.
+        let monitored = euston_platform::progress::Monitored::new("raft-store");
         let cause = loop {
             // Raft and raft-engine panic on broken invariants. That must stop the member and fail
             // its pending requests, instead of leaving them waiting.
-            match catch_unwind(AssertUnwindSafe(|| self.turn())) {
+            match catch_unwind(AssertUnwindSafe(|| monitored.run(|| self.turn()))) {
                 Ok(Ok(())) => {}
                 Ok(Err(cause)) => break cause,
                 Err(panic) => break panicked("the member", &*panic),

@@ -12,7 +12,7 @@ const EXTEND_MICROSECONDS: u32 = 30_000_000;
 
 static STARTING: AtomicBool = AtomicBool::new(true);
 
-/// Extends the start timeout until [`ready`], and resets the watchdog of `WatchdogSec=` while tasks make progress.
+/// Extends the start timeout until [`ready`], and resets the watchdog of `WatchdogSec=` while tasks and the stores' threads make progress.
 pub fn keep_alive() {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return;
@@ -26,7 +26,13 @@ pub fn keep_alive() {
     if let Some(timeout) = sd_notify::watchdog_enabled() {
         tokio::spawn(async move {
             loop {
-                notify(NotifyState::Watchdog);
+                match euston_platform::progress::stuck().first() {
+                    None => notify(NotifyState::Watchdog),
+                    Some(thread) => tracing::error!(
+                        thread,
+                        "a thread is stuck, so systemd's watchdog is not reset; check the disk"
+                    ),
+                }
                 tokio::time::sleep(timeout / 4).await;
             }
         });

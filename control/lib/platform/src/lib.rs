@@ -26,7 +26,11 @@ pub mod isolation;
 pub mod machine;
 pub mod process;
 mod procfs;
+#[doc(hidden)]
+pub mod progress;
 pub mod resources;
+#[doc(hidden)]
+pub mod stdio;
 
 /// Selects an implementation where both compile on every system.
 const LINUX: bool = cfg!(target_os = "linux");

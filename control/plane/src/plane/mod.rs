@@ -171,6 +171,7 @@ impl Plane {
         api.add_metrics(move || renewer.metrics());
         api.add_metrics(clock::metrics);
         api.add_metrics(euston_acme::metrics);
+        api.add_metrics(euston_platform::stdio::metrics);
         api.add_metrics(euston_scheduler::metrics);
         api.add_metrics(euston_client::work_queue_metrics);
         let routes = event_routes

@@ -2,6 +2,7 @@
 
 use super::text::{Sample, Text};
 use super::{NodeMetrics, PodMetrics};
+use euston_platform::stdio;
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts};
 use std::time::Duration;
@@ -65,6 +66,12 @@ pub(crate) fn text(node: &NodeMetrics, pods: &[PodMetrics]) -> prometheus::Resul
         "Start time of the process since unix epoch in seconds.",
         0,
         one(process.started.as_secs_f64()),
+    )?;
+    text.counter(
+        stdio::DROPPED,
+        stdio::DROPPED_HELP,
+        0,
+        one(stdio::STDERR.dropped() as f64),
     )?;
     let running = pods.iter().filter(|pod| !pod.containers.is_empty());
     text.gauge(

@@ -266,8 +266,9 @@ impl WriteQueue {
     /// Writes until the queue is closed or a write fails, after which the disk's content is
     /// unknown.
     fn serve(&self, files: &Files, wake: impl Fn()) {
+        let monitored = euston_platform::progress::Monitored::new("raft-log");
         while let Some(part) = self.take() {
-            let result = catch_unwind(AssertUnwindSafe(|| files.append(&part)))
+            let result = catch_unwind(AssertUnwindSafe(|| monitored.run(|| files.append(&part))))
                 .unwrap_or_else(|panic| Err(panicked("writing the log", &*panic)));
             let failed = result.is_err();
             let mut state = self.state.lock();

@@ -1,0 +1,65 @@
+//! One message for a cluster that accepts no connection.
+
+use std::error::Error;
+use std::io::{self, ErrorKind};
+
+use tower::BoxError;
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot reach {server}: {cause}; {remedy}")]
+pub(super) struct Unreachable {
+    server: String,
+    cause: String,
+    remedy: &'static str,
+}
+
+/// Replaces a failure to connect.
+pub(super) fn explain(server: &str, error: kube::Error) -> BoxError {
+    let causes = Vec::from_iter(std::iter::successors(Some::<&dyn Error>(&error), |one| {
+        (*one).source()
+    }));
+    let is_connect = |one: &&(dyn Error + 'static)| {
+        one.downcast_ref()
+            .is_some_and(hyper_util::client::legacy::Error::is_connect)
+    };
+    let Some(root) = causes.last().filter(|_| causes.iter().any(is_connect)) else {
+        return error.into();
+    };
+    let cause = match root.downcast_ref().map(io::Error::kind) {
+        Some(
+            kind @ (ErrorKind::ConnectionRefused
+            | ErrorKind::TimedOut
+            | ErrorKind::HostUnreachable
+            | ErrorKind::NetworkUnreachable),
+        ) => kind.to_string(),
+        _ => root.to_string(),
+    };
+    // The TLS connector hides the type of its errors.
+    let remedy = match cause.contains("certificate") {
+        true => {
+            "check the clocks of both machines, and that the kubeconfig is a current copy of the one in a server's data directory"
+        }
+        false => {
+            "check that the server runs and that its port is open, or select another with --context or --kubeconfig"
+        }
+    };
+    Box::new(Unreachable {
+        server: server.to_owned(),
+        cause,
+        remedy,
+    })
+}
+
+/// Joins an error and its causes into one sentence.
+pub(crate) fn sentence(error: &anyhow::Error) -> String {
+    let text = euston_machine::describe::sentence(error)
+        .replace("ServiceError: cannot reach", "cannot reach");
+    match error
+        .chain()
+        .find_map(|cause| cause.downcast_ref::<Unreachable>())
+    {
+        // Such a context adds nothing. Another may say which step has failed.
+        Some(found) if text.matches(&found.server).count() > 1 => found.to_string(),
+        _ => text,
+    }
+}
