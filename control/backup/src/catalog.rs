@@ -108,6 +108,8 @@ pub(crate) async fn record_missing(
         .damaged_databases
         .iter()
         .map(|name| format!("{DATABASE}{name}"));
+    let lost = contents.lost.blobs.iter();
+    let damaged = damaged.chain(lost.map(|digest| format!("{}{digest}", selection::BLOB)));
     let lines: Vec<String> = contents.missing().map(Volume::key).chain(damaged).collect();
     if lines.is_empty() || Name::parse(archive).is_none() {
         return Ok(());

@@ -1,5 +1,6 @@
 //! `euston status`
 
+mod clock;
 mod fetch;
 mod text;
 
@@ -49,7 +50,7 @@ pub(crate) async fn run(args: &StatusArgs, global: &Global) -> anyhow::Result<()
         can_stop: args.can_stop.as_deref(),
     };
     let (began, mut announced) = (Instant::now(), None);
-    let report = loop {
+    let mut report = loop {
         let report = Box::pin(query.send(&connection, global)).await?;
         let problems = report
             .can_stop
@@ -68,6 +69,11 @@ pub(crate) async fn run(args: &StatusArgs, global: &Global) -> anyhow::Result<()
         }
         sleep(WAIT_INTERVAL).await;
     };
+    if report.cluster.is_some() {
+        report
+            .problems
+            .extend(clock::check(&connection.client).await);
+    }
     match global.output {
         Format::Json => output::json(&report)?,
         Format::Text => output::text(&text::render(&report, jiff::Timestamp::now()))?,

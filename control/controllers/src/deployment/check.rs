@@ -147,9 +147,9 @@ pub(super) fn evaluate(
     let is_ready = size(new) > 0 && ready.unwrap_or_default() > 0;
     // The time starts again after a restart of the cluster, which loses the counts.
     state.since_millis = is_ready.then(|| state.since_millis.unwrap_or(now));
-    let elapsed = state.since_millis.map(|since| {
-        Duration::from_millis(u64::try_from(now.saturating_sub(since)).unwrap_or_default())
-    });
+    let elapsed = state
+        .since_millis
+        .map(|since| crate::clock::age_of_millis(since, time));
     let must_end = rolling::desired(deployment) == 0 || stable(old).is_none();
     let both = observe.evidence(&state.id(name(new)));
     let (verdict, class) = decide_both(&both, elapsed, must_end);

@@ -89,8 +89,7 @@ pub(super) fn evaluate(
     let Some(mut probation) = load(new) else {
         return;
     };
-    let age = now.as_millisecond().saturating_sub(probation.since_millis);
-    let age = Duration::from_millis(age.try_into().unwrap_or_default());
+    let age = crate::clock::age_of_millis(probation.since_millis, now);
     probation.has_started |= available(new) > 0;
     if age > DURATION_MAX || old.iter().all(|rs| name(rs) != state.stable) {
         probation.open.clear();

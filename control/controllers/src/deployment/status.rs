@@ -196,7 +196,8 @@ fn deadline(deployment: &Deployment, conditions: &Conditions) -> Option<Timestam
         .spec
         .progress_deadline_seconds
         .filter(|_| has_deadline(deployment))?;
-    let since = progressing.last_update_time.as_ref()?.0;
+    let age = crate::clock::age(progressing.last_update_time.as_ref()?.0, conditions.now);
+    let since = conditions.now.checked_sub(age).ok()?;
     since
         .checked_add(jiff::SignedDuration::from_secs(i64::from(seconds)))
         .ok()

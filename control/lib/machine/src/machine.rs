@@ -73,7 +73,18 @@ pub fn token(given: Option<&str>) -> anyhow::Result<Option<JoinToken>> {
     let Some(given) = given else { return Ok(None) };
     let path = Path::new(given);
     if !path.is_file() {
-        return Ok(Some(given.trim().parse()?));
+        // No token has a slash. Other text may be a secret, and is not repeated.
+        if given.contains('/') {
+            path.metadata()
+                .with_context(|| format!("cannot read the token in {given}"))?;
+            bail!("cannot read the token in {given}: it is not a regular file");
+        }
+        return Ok(Some(
+            given
+                .trim()
+                .parse()
+                .context("--token names no existing file")?,
+        ));
     }
     let read = || format!("cannot use the token in {}", path.display());
     let text = text_file::read(path)?;
@@ -129,6 +140,14 @@ mod tests {
             assert_eq!(read.to_string(), made);
         }
         assert!(token(None).unwrap().is_none());
+        for (given, why) in [
+            ("./tokn", "./tokn: No such file"),
+            ("tokn", "no existing file"),
+            ("/", "not a regular file"),
+        ] {
+            let error = format!("{:#}", token(Some(given)).unwrap_err());
+            assert!(error.contains(why), "{error}");
+        }
         std::fs::write(&file, "nonsense").unwrap();
         let error = token(file.to_str()).unwrap_err().to_string();
         assert!(error.contains("cannot use the token in"), "{error}");

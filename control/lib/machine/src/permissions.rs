@@ -11,6 +11,8 @@ use rustix::fs::Mode;
 
 /// The entries of a data directory that Euston creates. Others are left alone: `--data-dir .` is possible.
 pub const OF_CLUSTER: &[&str] = &[
+    "clock.json",
+    "clock.new",
     "code",
     "data-log",
     "data-log.old",

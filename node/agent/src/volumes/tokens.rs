@@ -128,7 +128,11 @@ pub(crate) async fn get(
             Some(token) => token,
             None => request(client, pod, spec, &want).await?,
         };
-        let left = used(&token, seed).map_or(0, |used| used.end.saturating_sub(now));
+        let left = match used(&token, seed) {
+            // If the server's clock is the wrong one, it rejects the token once that is corrected.
+            Some(used) if now < used.start - LEEWAY => 2 * LEEWAY,
+            used => used.map_or(0, |used| used.end.saturating_sub(now)),
+        };
         let left = Duration::from_secs(u64::try_from(left).unwrap_or_default()).max(RETRY);
         due = Some(due.map_or(left, |due| due.min(left)));
         tokens.insert((want.volume, want.path), token);
