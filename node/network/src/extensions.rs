@@ -16,10 +16,6 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ForStandby(pub(crate) SetKey);
 
-/// Marks a request from an Ingress that has its Service's name.
-#[derive(Debug, Clone)]
-pub(crate) struct OwnRoute(pub(crate) std::sync::Arc<euston_gateway::model::Origin>);
-
 /// The request extension that identifies the sender.
 #[derive(Debug, Clone)]
 pub(crate) struct Sender(pub(crate) Peer);

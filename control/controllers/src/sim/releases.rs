@@ -23,7 +23,7 @@ use super::story::{create, seeds, target};
 
 const NAME: &str = "shop";
 /// Further seeds that have found a bug.
-const FOUND: [u64; 2] = [21, 105];
+const FOUND: [u64; 3] = [21, 76, 105];
 const STEPS: usize = 25;
 /// Longer than the back-off after the faults of one step.
 const SETTLES_IN: Duration = Duration::from_secs(120);

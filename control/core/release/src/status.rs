@@ -84,7 +84,7 @@ pub struct Status {
     /// What the previous release had; `None` once `target` applies.
     #[serde(skip_serializing_if = "is_default")]
     previous: Option<Exposure>,
-    /// Whether the authentication in `previous` is from an unfinished rollout, so that the pods that serve may have another.
+    /// Whether it has interrupted a change of the authentication, so that the pods that serve may not have that of `previous`.
     #[serde(skip_serializing_if = "is_default")]
     is_interrupted: bool,
     /// The step that the objects are at, until `target` applies.
@@ -175,10 +175,7 @@ impl Status {
         Ok(Self {
             keeps_authentication: target.authenticates()
                 && !own.is_some_and(Exposure::authenticates),
-            is_interrupted: next
-                .previous
-                .as_ref()
-                .is_some_and(|earlier| next.is_interrupted || earlier.conflicts_with(&live)),
+            is_interrupted: next.is_changing_authentication(&live),
             declared,
             target,
             previous: (!is_withdrawn).then_some(previous),
@@ -187,6 +184,19 @@ impl Status {
             resets: matches!(cause, Cause::Deployment(_)),
             problem: None,
             ..next
+        })
+    }
+
+    /// Whether this rollout is replacing one release's authentication, and not a value that was set with kubectl.
+    fn is_changing_authentication(&self, live: &Exposure) -> bool {
+        self.previous.as_ref().is_some_and(|previous| {
+            let is_by_hand = self
+                .step
+                .iter()
+                .any(|step| step.others.conflicts_with(previous));
+            self.is_interrupted
+                || previous.conflicts_with(live)
+                || previous.conflicts_with(&self.target) && !is_by_hand
         })
     }
 
@@ -361,7 +371,8 @@ impl Status {
             // Exported manifests may still replace the Ingress.
             _ if self.keeps_authentication => true,
             // The previous authentication returns if the new pods fail.
-            _ if step.others.conflicts_with(&self.target)
+            _ if self.is_interrupted
+                || step.others.conflicts_with(&self.target)
                 || self
                     .previous
                     .iter()
@@ -377,6 +388,7 @@ impl Status {
         };
         if !is_provisional && objects.writes_to(&last).is_ok_and(|all| all.is_empty()) {
             (self.previous, self.step, self.resets) = (None, None, false);
+            self.is_interrupted = false;
         } else {
             self.previous.get_or_insert_with(|| self.target.clone());
             self.step = Some(step);

@@ -19,7 +19,7 @@ use crate::caller::{Caller, SendOptions};
 use crate::delivery::Delivery;
 use crate::egress::Egress;
 use crate::error::{SendError, failure_status};
-use crate::extensions::{Destination, OwnRoute, sender, sent_by};
+use crate::extensions::{Destination, sender, sent_by};
 use crate::handler::Undelivered;
 use crate::message::add_forwarded;
 use crate::netpolicy::Peer;
@@ -29,7 +29,7 @@ use crate::socket_table::{Client, Resource};
 use crate::sockets::SocketRouter;
 use crate::stream_client;
 use crate::table::names::{self, BROKER_ADDRESS, Resolved};
-use crate::table::{PortRef, Scope, Service, ServiceTable, Use};
+use crate::table::{OwnRoute, PortRef, Scope, Service, ServiceTable, Use};
 use crate::topology::Topology;
 use crate::traffic::{Observer, error_type};
 use balance::{Balancer, Entry, TargetPort};
@@ -375,7 +375,10 @@ impl Router {
         let (service, port) = target.unwrap_or((service, port));
         let mut client = Client::remote(SocketAddr::new(client, 0), Peer::Address(client))
             .of_service(service.tenant());
-        client.route = request.extensions().get().cloned();
+        client.route = request
+            .extensions()
+            .get()
+            .map(|OwnRoute(origin)| origin.clone());
         let connected = self
             .sockets
             .to_service(&service, port, scope, &client, false)

@@ -20,7 +20,7 @@ pub(crate) struct Client<'a> {
     /// The Service that an external client connects to.
     pub(crate) service: Option<Tenant>,
     /// The Ingress of an upgrade request.
-    pub(crate) route: Option<crate::extensions::OwnRoute>,
+    pub(crate) route: Option<Arc<euston_gateway::model::Origin>>,
 }
 
 impl Client<'_> {

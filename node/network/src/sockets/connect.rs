@@ -194,8 +194,13 @@ impl SocketRouter {
         let mut deadline: Option<Instant> = None;
         loop {
             let service = current.as_deref().unwrap_or(service);
-            let picked =
-                service.pick_for(client.route.as_ref(), Some(port), scope, client_ip, &tried);
+            let picked = service.pick_for(
+                client.route.as_deref(),
+                Some(port),
+                scope,
+                client_ip,
+                &tried,
+            );
             service
                 .check_private(scope, false)
                 .map_err(|error| io::Error::new(ErrorKind::PermissionDenied, error))?;

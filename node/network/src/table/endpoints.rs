@@ -4,9 +4,9 @@ use super::canary::{Check, Trial};
 use super::model::{Backend, ServiceDef, SliceDef};
 use super::outlier::Health;
 use super::private::Private;
-use crate::extensions::OwnRoute;
 use crate::hostname::dashed;
 use ahash::{AHashMap, AHashSet, RandomState};
+use euston_gateway::model::Origin;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -313,11 +313,11 @@ impl EndpointSet {
     /// `tried` and the endpoints that are withheld from an Ingress; `None` if none is withheld.
     pub(super) fn excluded(
         &self,
-        route: Option<&OwnRoute>,
+        route: Option<&Origin>,
         port: Option<usize>,
         tried: &Tried,
     ) -> Option<Tried> {
-        let (policy, port) = (&route?.0.policy, self.ports.get(port?)?);
+        let (policy, port) = (&route?.policy, self.ports.get(port?)?);
         let withheld = self.private.iter().flat_map(|one| one.withheld(policy));
         let found = withheld.flat_map(|ip| {
             let all = port.all.iter().chain(&port.canaries).map(|one| one.addr);

@@ -37,7 +37,6 @@ pub(crate) use ports::{NodePort, Use};
 pub(crate) use window::{ConcurrencyPermit, Window};
 
 use crate::error::SendError;
-use crate::extensions::OwnRoute;
 use crate::standby::WarmStandbys;
 use crate::workload::Workload;
 use affinity::Sessions;
@@ -46,11 +45,13 @@ use arc_swap::ArcSwap;
 use endpoints::LocalTopology;
 use euston_api::release::PRIVATE;
 use euston_api::scaling::SCALED_BY;
+use euston_gateway::model::Origin;
 use euston_shares::{Pool, Tenant};
 use k8s_openapi::api::core::v1::Service as ApiService;
 use k8s_openapi::api::discovery::v1::EndpointSlice as ApiSlice;
 use parking_lot::Mutex;
 use ports::{Claim, Own};
+pub(crate) use private::OwnRoute;
 use private::Private;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -126,7 +127,7 @@ impl Service {
     /// The same, without the pods that are withheld from the client's Ingress.
     pub(crate) fn pick_for(
         &self,
-        route: Option<&OwnRoute>,
+        route: Option<&Origin>,
         port: Option<usize>,
         scope: Scope,
         client: Option<IpAddr>,
@@ -154,7 +155,8 @@ impl Service {
         request: &http::Extensions,
     ) -> Option<(Arc<Endpoint>, Option<Trial>)> {
         let set = self.set.load();
-        if let Some(excluded) = set.excluded(request.get(), port, tried) {
+        let route = request.get().map(|OwnRoute(origin)| &**origin);
+        if let Some(excluded) = set.excluded(route, port, tried) {
             let picked = self.pick_in(&set, port, scope, client, &excluded, true);
             // The Ingress gets the new authentication just before the canary's check ends.
             return Some((picked.or_else(|| set.canary(port, &excluded))?, None));

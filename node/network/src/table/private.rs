@@ -2,9 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use euston_gateway::annotations::{AUTH_URL, BASIC_AUTH_SECRET};
+use euston_gateway::model::Origin;
 use euston_gateway::policy::Policy;
+
+/// Marks a request from an Ingress that has its Service's name.
+#[derive(Debug, Clone)]
+pub(crate) struct OwnRoute(pub(crate) Arc<Origin>);
 
 /// The pods that the application's Ingress must not reach, by its annotation and that annotation's value.
 #[derive(Debug)]
