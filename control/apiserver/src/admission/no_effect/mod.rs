@@ -1,6 +1,6 @@
 //! Warnings about settings that are valid and stored, but that nothing in the cluster acts on.
 //!
-//! [`table`] lists them, in the notation of [`pattern`]. A test compares the table with docs/reference/limits.md.
+//! [`table`] lists them, in the notation of [`pattern`]. A test compares the table with docs/reference/no-effect.md.
 
 mod pattern;
 mod table;

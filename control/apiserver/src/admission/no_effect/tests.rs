@@ -149,7 +149,7 @@ fn every_pattern_names_a_field_of_the_api() {
 fn the_limits_page_has_the_same_table() {
     let page = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/reference/limits.md"
+        "/../../docs/reference/no-effect.md"
     );
     let page = std::fs::read_to_string(page).unwrap();
     let lines = page.lines();

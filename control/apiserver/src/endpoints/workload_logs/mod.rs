@@ -172,7 +172,7 @@ async fn fetch(
         let agent = Agent::of(registry.table(), client, &node)?;
         let request = Request::get(format!(
             "{path}&now={}",
-            jiff::Timestamp::now().as_nanosecond()
+            euston_clock::now().as_nanosecond()
         ))
         .body(no_body());
         let request = request.map_err(ApiError::internal)?;
