@@ -51,7 +51,8 @@ class Snapshot:
 
     def resume(self) -> None:
         self.inputs.randomness.reseed()
-        if differences := self.inputs.differences():
+        arguments = ["sys.argv"] if sys.argv[1:] else []
+        if differences := self.inputs.differences() + arguments:
             phase.warn(
                 f"top-level code uses {', '.join(differences)}, which the build did not have. So each sandbox imports the project and "
                 "its packages again, which delays its first request. It is faster to set variables with `euston deploy`, and to read files in a handler"

@@ -1,7 +1,6 @@
 """Records the inputs of top-level code that may differ between the build and a container."""
 
 import contextlib
-import sys
 from collections.abc import Iterator
 
 from .files import Files
@@ -30,6 +29,5 @@ class Inputs:
         return list(dict.fromkeys(found))
 
     def differences(self) -> list[str]:
-        """In a sandbox: the variables and files that top-level code used, and that are not as in the build. Any argument counts as used."""
-        arguments = ["sys.argv"] if sys.argv[1:] else []
-        return self.variables.differences() + self.files.differences() + arguments
+        """In a sandbox: the variables and files that top-level code used, and that are not as in the build."""
+        return self.variables.differences() + self.files.differences()
