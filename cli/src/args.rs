@@ -139,7 +139,9 @@ mod tests {
         let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../control/health/src/rules");
         let files = std::fs::read_dir(rules).unwrap();
         let source: String = files
-            .map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap())
+            .map(|file| file.unwrap().path())
+            .filter(|path| path.is_file())
+            .map(|path| std::fs::read_to_string(path).unwrap())
             .collect();
         let commands = Vec::from_iter(source.split('`').filter(|text| text.starts_with("euston ")));
         assert!(commands.len() > 20, "{commands:?}");

@@ -49,15 +49,18 @@ pub struct Step {
     /// The protections of the other releases that have pods, or are about to.
     #[serde(default, skip_serializing_if = "is_default")]
     others: Exposure,
+    /// Those of the one that gets the requests until this release takes them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    serving: Exposure,
 }
 
 impl Step {
     pub fn new(stage: Stage, takes_requests: bool) -> Self {
-        let others = Exposure::default();
         Self {
             stage,
             takes_requests,
-            others,
+            others: Exposure::default(),
+            serving: Exposure::default(),
         }
     }
 }
@@ -193,7 +196,7 @@ impl Status {
             let is_by_hand = self
                 .step
                 .iter()
-                .any(|step| step.others.conflicts_with(previous));
+                .any(|step| step.serving.conflicts_with(previous));
             self.is_interrupted
                 || previous.conflicts_with(live)
                 || previous.conflicts_with(&self.target) && !is_by_hand
@@ -257,14 +260,22 @@ impl Status {
         (own.as_ref().or(self.undeclared.as_ref())).is_some_and(Exposure::authenticates)
     }
 
-    /// The step that the objects must be brought to, unless they are there. `others` are the other templates that have pods.
+    /// The step that the objects must be brought to, unless they are there. `others` are the other templates that have pods, one that serves first.
     pub fn due<'a>(
         &self,
         mut step: Step,
         others: impl Iterator<Item = &'a PodTemplateSpec>,
     ) -> Option<Step> {
         step.others.node_port = NodePort::Any;
-        let declared = others.filter_map(|template| Exposure::of(template).ok());
+        let mut declared = others
+            .filter_map(|template| Exposure::of(template).ok())
+            .peekable();
+        if let Some(first) = declared
+            .peek()
+            .and_then(|one| one.as_ref().or(self.undeclared.as_ref()))
+        {
+            step.serving.protect_like(first);
+        }
         for other in declared.filter(|other| *other != self.declared) {
             if let Some(other) = other.as_ref().or(self.undeclared.as_ref()) {
                 step.others.protect_like(other);
@@ -333,11 +344,12 @@ impl Status {
             }
         }
         if stage < Stage::Replaced {
-            wanted.authenticate_like(match step.takes_requests {
-                true => &self.target,
-                false if self.is_interrupted => &step.others,
-                false => previous,
-            });
+            wanted.authenticate_like(previous);
+            if step.takes_requests {
+                wanted.authenticate_like(&self.target);
+            } else if self.is_interrupted {
+                wanted.authenticate_like(&step.serving);
+            }
             // These would override what protects the previous release.
             let added = objects.added_policy();
             for (key, is_added) in [
