@@ -196,7 +196,7 @@ pub enum StopCause {
     /// This member has less of the log than it once acknowledged to the leader: its data directory
     /// was lost or replaced.
     #[error(
-        "this member had acknowledged the log up to entry {confirmed}, but has only {last} entries: its data was lost or replaced; remove it from the cluster, empty its data directory, and add it as a new member"
+        "this member had acknowledged the log up to entry {confirmed}, but has only {last} entries: its data was lost or replaced; remove it from the cluster, empty its data directory except a server's `nodes`, which has the volumes, and add it as a new member"
     )]
     LostLog {
         /// The entry it had confirmed.

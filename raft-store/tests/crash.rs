@@ -58,6 +58,15 @@ async fn a_log_cut_at_any_byte_keeps_what_was_acknowledged_before() {
         let crashed = dir.path().join("crashed");
         image(&live, &crashed);
         fs::write(log_file(&crashed), &bytes[..cut]).unwrap();
+        if cut < end - 3 {
+            let refusal = Store::open(Config::new("a", &crashed)).await.err().unwrap();
+            assert!(
+                refusal.to_string().contains("has lost its last"),
+                "{refusal}"
+            );
+        }
+        // A crash during a write would not have recorded it as synced.
+        fs::remove_file(crashed.join("log/SYNCED")).unwrap();
         let recovered = Store::open(Config::new("a", &crashed))
             .await
             .unwrap_or_else(|error| panic!("cut at {cut} of {end}: {error}"));

@@ -5,7 +5,7 @@
 //! MEMBER      this member's identity; written last when a directory is set up
 //! LOGS        the numbers of the newest log files; see [`super::floor`]
 //! RESERVE     disk space set aside for the log; see [`super::reserve`]
-//! log/        raft-engine's files
+//! log/        raft-engine's files, and the number of their last synced write
 //! snapshots/  the newest snapshot
 //! ```
 //! There are more files while the content is being replaced; see [`super::stage`].

@@ -5,6 +5,7 @@
 
 #[cfg(test)]
 pub(super) mod power_cut;
+mod serial;
 mod writer;
 
 use std::collections::VecDeque;
@@ -171,6 +172,10 @@ impl RaftLog {
             hard_state.term = hard_state.term.max(snapshot.term);
         }
         let files = Files {
+            serial: serial::Serial::check(
+                dir,
+                &engine.get(GROUP, serial::KEY).unwrap_or_default(),
+            )?,
             engine: Arc::new(engine),
             health,
             dir: dir.into(),
@@ -235,7 +240,7 @@ impl RaftLog {
             .put_message(GROUP, HARD_STATE_KEY.to_vec(), &self.hard_state)
             .and_then(|()| batch.put_message(GROUP, TRUNCATED_KEY.to_vec(), &truncated))
             .map_err(|error| self.writer.files.failed("encoding for the log in", error))?;
-        self.writer.files.write(&mut batch, true)?;
+        self.writer.files.write(&mut batch)?;
         self.cache.clear();
         self.cache_bytes = 0;
         self.truncated = snapshot;

@@ -16,6 +16,7 @@ use parking_lot::{Condvar, Mutex};
 use raft::eraftpb::{Entry, HardState};
 use raft_engine::{Command, LogBatch};
 
+use super::serial::{self, Serial};
 use super::{Entries, GROUP, HARD_STATE_KEY, LogEngine, Position, TRUNCATED_KEY};
 use crate::error::StopCause;
 use crate::node::core::panicked;
@@ -30,13 +31,18 @@ pub(super) struct Files {
     pub(super) engine: Arc<LogEngine>,
     pub(super) health: Arc<DiskHealth>,
     pub(super) dir: Arc<Path>,
+    pub(super) serial: Serial,
 }
 
 impl Files {
-    pub(super) fn write(&self, batch: &mut LogBatch, sync: bool) -> Result<(), StopCause> {
+    pub(super) fn write(&self, batch: &mut LogBatch) -> Result<(), StopCause> {
+        let number = self.serial.next();
+        batch
+            .put(GROUP, serial::KEY.to_vec(), number.to_le_bytes().to_vec())
+            .map_err(|error| self.failed("encoding for the log in", error))?;
         let written = self
             .engine
-            .write(batch, sync)
+            .write(batch, true)
             .map_err(|error| self.failed("writing to the log in", error));
         // A failed sync takes precedence, because it made the disk's content unknown.
         match self.health.failure() {
@@ -44,7 +50,7 @@ impl Files {
                 what: format!("syncing the log in {}", self.dir.display()),
                 error,
             }),
-            None => written.map(drop),
+            None => written.map(|_| self.serial.record_synced(number)),
         }
     }
 
@@ -72,7 +78,7 @@ impl Files {
                 .put_message(GROUP, TRUNCATED_KEY.to_vec(), &truncated)
                 .map_err(|error| self.failed("encoding for the log in", error))?;
         }
-        self.write(&mut batch, true)
+        self.write(&mut batch)
     }
 }
 
