@@ -20,4 +20,4 @@ pub(crate) mod retries;
 pub(crate) mod sessions;
 pub(crate) mod signals;
 pub(crate) mod streaming;
-mod unreachable;
+pub(crate) mod unreachable;

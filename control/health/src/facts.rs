@@ -30,6 +30,8 @@ pub(crate) struct Local {
     pub(crate) webhooks: Vec<Webhook>,
     /// Those that its next start needs.
     pub(crate) missing_files: Vec<String>,
+    /// Directories in which it cannot create a file.
+    pub(crate) read_only: Vec<String>,
     pub(crate) backups: Option<Backups>,
 }
 

@@ -22,6 +22,7 @@ const WEBHOOKS_MAX: usize = 50;
 const ERROR_CHARS_MAX: usize = 500;
 /// A running server has these in memory, so nothing fails until it restarts.
 const NEEDED_FILES: [&str; 2] = ["pki/ca.crt", "pki/ca.key"];
+const WRITTEN_DIRECTORIES: [&str; 5] = ["", "store", "data-log", "images", "nodes"];
 
 /// The parts of a server that have facts.
 pub struct Sources {
@@ -59,12 +60,13 @@ impl Sources {
 
     pub(crate) async fn local(&self) -> Local {
         let inventory = timeout(self.read_timeout(), self.images.inventory());
-        let (store, (data_log, damage), inventory, disk, missing_files) = tokio::join!(
+        let (store, (data_log, damage), inventory, disk, missing_files, read_only) = tokio::join!(
             self.store_view(),
             Box::pin(self.data_view()),
             Box::pin(inventory),
             self.disk(),
-            self.missing_files()
+            self.missing_files(),
+            self.read_only()
         );
         let inventory = inventory
             .ok()
@@ -92,6 +94,7 @@ impl Sources {
             images: inventory.map(|inventory| images(&inventory.missing)),
             disk,
             missing_files: missing_files.unwrap_or_default(),
+            read_only: read_only.unwrap_or_default(),
             webhooks: self.webhooks(),
             certificates_expire: self.certificates_expire(),
             backups: self
@@ -190,6 +193,18 @@ impl Sources {
                 .iter()
                 .filter(|path| !path.metadata().is_ok_and(|file| file.len() > 0));
             missing.map(|path| path.display().to_string()).collect()
+        });
+        timeout(self.read_timeout(), checked).await.ok()?.ok()
+    }
+
+    async fn read_only(&self) -> Option<Vec<String>> {
+        let paths = WRITTEN_DIRECTORIES.map(|name| self.data_dir.join(name));
+        let checked = tokio::task::spawn_blocking(move || {
+            let denied = paths.iter().filter(|path| {
+                rustix::fs::access(*path, rustix::fs::Access::WRITE_OK)
+                    .is_err_and(|error| error != rustix::io::Errno::NOENT)
+            });
+            denied.map(|path| path.display().to_string()).collect()
         });
         timeout(self.read_timeout(), checked).await.ok()?.ok()
     }

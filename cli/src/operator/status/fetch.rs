@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use crate::common::cluster::{self, Connection};
 use crate::common::global::Global;
 use crate::common::output;
+use crate::common::unreachable::{CERTIFICATE_REMEDY, without_remedy};
 
 /// Longer than a server waits for the other machines.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -108,9 +109,19 @@ impl Query<'_> {
                 "no server runs a release that reports health".to_owned(),
                 "upgrade one server, once `euston member list` calls all healthy",
             ),
+            Err(Error::NoResponse(why)) if why.ends_with(CERTIFICATE_REMEDY) => (
+                "NoResponse",
+                without_remedy(&why).to_owned(),
+                CERTIFICATE_REMEDY,
+            ),
             Err(Error::NoResponse(why)) => (
                 "NoResponse",
-                format!("no report from {}: {why}", connection.server),
+                format!(
+                    "no report from {}: {}",
+                    connection.server,
+                    without_remedy(&why)
+                        .trim_start_matches(&format!("cannot reach {}: ", connection.server))
+                ),
                 "run `systemctl start euston-server` there, or ask another server with `euston status --kubeconfig FILE`, \
                  from its data directory. A server that has restarted responds once a majority runs",
             ),

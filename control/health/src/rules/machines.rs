@@ -43,6 +43,16 @@ pub(super) fn check(facts: &Facts, cluster: &mut Cluster, out: &mut Vec<Problem>
                     .problem(Failure, "FileMissing", &message, remedy),
             );
         }
+        if let Some(directory) = server.local().and_then(|local| local.read_only.first()) {
+            let message = format!("it cannot write to {directory}");
+            let remedy =
+                "check the directory's owner and mount, and the kernel's log for disk errors";
+            out.push(
+                server
+                    .subject()
+                    .problem(Failure, "DirectoryReadOnly", &message, remedy),
+            );
+        }
     }
     let of_servers = servers.iter().filter_map(|one| {
         one.local()

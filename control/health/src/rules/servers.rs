@@ -85,7 +85,7 @@ pub(super) fn check(facts: &Servers, out: &mut Vec<Problem>) -> Cluster {
         add(
             Failure,
             "ImagesLost",
-            &format!("no server has a complete copy of {images}, so backups fail too"),
+            &format!("no server has a complete copy of {images}, so backups are incomplete"),
             remedy,
         );
     }

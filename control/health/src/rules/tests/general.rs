@@ -166,6 +166,7 @@ fn a_fault_outside_the_pods_is_reported_once() {
         (|f| _ = f.webhook(false, true), "WebhookFailing?"),
         (|f| _ = f.webhook(false, true).webhook(true, true).lose_agent(0), "WebhookFailing NodeNotReady"),
         (|f| f.local(2).missing_files.push("ca.key".into()), "FileMissing"),
+        (|f| f.local(2).read_only.push("images".into()), "DirectoryReadOnly"),
     ]);
 }
 
