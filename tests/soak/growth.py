@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Deploys again and again on three servers and an agent, and fails unless memory, disk use and descriptors level off.
 
-Events and unused blobs are kept for an hour, so only the time after the first 65 minutes is judged. Needs root.
+Events and unused blobs are kept for an hour, so only the time after the first 70 minutes is judged. Needs root.
 """
 
 import argparse
@@ -21,10 +21,12 @@ from cluster import GUESTS, NODE_PORT, REQUEST_ERRORS, Failure, wait_for
 from network import isolate, run
 
 MACHINES = {"s1": "127.0.0.2", "s2": "127.0.0.3", "s3": "127.0.0.4", "w1": "127.0.0.5"}
-FILLING_SECONDS = 65 * 60
+FILLING_SECONDS = 70 * 60
 SAMPLE_EVERY, NEW_PROGRAM_EVERY, NEW_NAME_EVERY = 20, 10, 50
-# The growth from the first to the second half of the judged time that counts as noise. Logs are cut in whole segments.
-NOISE = {"memory": 4.0, "disk": 32.0, "descriptors": 8.0}
+# The growth from the first to the second half of the judged time that counts as noise.
+NOISE = {"memory": 4.0, "disk": 8.0, "descriptors": 8.0}
+# The store's log grows until the next snapshot, which takes longer than the judged time. It has a limit instead.
+LOG_MIB_MAX = 192
 
 # By machine and resource; sizes are in MiB.
 Sample = dict[tuple[str, str], float]
@@ -53,8 +55,14 @@ def measure(directory: Path, name: str, pid: int) -> Sample:
         for entry in directories + files:
             with suppress(FileNotFoundError):
                 blocks += Path(parent, entry).lstat().st_blocks
+    log = 0
+    for file in (directory / name / "store/log").glob("*"):
+        with suppress(FileNotFoundError):
+            log += file.stat().st_blocks
+    if log / 2048 > LOG_MIB_MAX:
+        raise Failure(f"the store's log of {name} has {log // 2048} MiB")
     descriptors = sum(len(os.listdir(one / "fd")) for one in processes)
-    return {(name, "memory"): memory / 1024, (name, "disk"): blocks / 2048, (name, "descriptors"): descriptors}
+    return {(name, "memory"): memory / 1024, (name, "disk"): (blocks - log) / 2048, (name, "descriptors"): descriptors}
 
 
 def growing(samples: list[Sample]) -> list[str]:
@@ -99,7 +107,7 @@ def check(binary: Path, directory: Path, deployments: int, minutes: float) -> No
     results: Counter[str] = Counter()
     judged: list[Sample] = []
     began = time.monotonic()
-    print(f"deployments, minutes, and for each of {', '.join(MACHINES)}: anonymous memory and disk in MiB, descriptors")
+    print(f"deployments, minutes, and for each of {', '.join(MACHINES)}: anonymous memory and disk without the store's log in MiB, descriptors")
     for number in range(1, deployments + 1):
         time.sleep(max(0, began + number * minutes * 60 / deployments - time.monotonic()))
         deploy(binary, directory, number)
