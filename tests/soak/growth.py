@@ -35,6 +35,8 @@ Sample = dict[tuple[str, str], float]
 def start(binary: Path, directory: Path, name: str) -> int:
     role = "server" if name.startswith("s") else "agent"
     command = [str(binary), role, "--name", name, "--address", MACHINES[name], "--data-dir", f"{directory}/{name}", "--eviction-hard", ""]
+    # With the default, the nodes' caches would still be filling at the end.
+    command += ["--image-disk", "4Mi"]
     if role == "server":
         command += ["--backup-to", f"{directory}/backups", "--backup-interval", "4m", "--backup-keep", "2"]
     if name != "s1":
