@@ -36,7 +36,7 @@ def start(binary: Path, directory: Path, name: str) -> int:
     role = "server" if name.startswith("s") else "agent"
     command = [str(binary), role, "--name", name, "--address", MACHINES[name], "--data-dir", f"{directory}/{name}", "--eviction-hard", ""]
     # With the default, the nodes' caches would still be filling at the end.
-    command += ["--image-disk", "4Mi"]
+    command += ["--image-disk", "64Mi"]
     if role == "server":
         command += ["--backup-to", f"{directory}/backups", "--backup-interval", "4m", "--backup-keep", "2"]
     if name != "s1":
@@ -94,7 +94,8 @@ def deploy(binary: Path, directory: Path, number: int) -> None:
             raise Failure(f"deployment {number}: {done.stderr}")
 
     program = directory / "web.wasm"
-    custom_section = b"\x00\x0a\x01n" + (number // NEW_PROGRAM_EVERY).to_bytes(8, "big")
+    # It has 1 MiB, so that the caches fill in time.
+    custom_section = b"\x00\x82\x80\x40\x01n" + (number // NEW_PROGRAM_EVERY).to_bytes(1 << 20, "big")
     program.write_bytes((GUESTS / "hello.wasm").read_bytes() + custom_section)
     euston("deploy", str(program), "--name", "web", "--node-port", str(NODE_PORT), "--env", f"NAME={number}")
     if number % NEW_NAME_EVERY == 0:
