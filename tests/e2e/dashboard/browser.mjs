@@ -243,7 +243,9 @@ step("a SpinApp itself is scaled, changed and deleted", async () => {
 
 step("a Knative Service shows its split, and its traffic is routed to one revision", async () => {
   const services = "/apis/serving.knative.dev/v1/namespaces/default/services";
-  const template = (name) => ({ metadata: { name }, spec: { containers: [{ image: "tally:v1" }] } });
+  // A later step needs a pod, however long the steps between take.
+  const annotations = { "autoscaling.knative.dev/min-scale": "1" };
+  const template = (name) => ({ metadata: { name, annotations }, spec: { containers: [{ image: "tally:v1" }] } });
   await api("POST", services, {
     apiVersion: "serving.knative.dev/v1",
     kind: "Service",
