@@ -1,0 +1,49 @@
+// Linear memory, which the heap shares with the WASI 0.1 adapter and the host's results.
+
+package runtime
+
+import "unsafe"
+
+// nextHostResult is the cursor of the allocator that build/module.go appends.
+//
+//go:nosplit
+func nextHostResult() *uint32 { return (*uint32)(unsafe.Pointer(uintptr(4096))) }
+
+// The adapter grows the memory at its first call, so the heap must begin after that.
+func skipAdapterPages() {
+	var count, bytes size
+	args_sizes_get(&count, &bytes)
+	blocMax = uintptr(currentMemory()) * physPageSize
+	bloc, heapStart = blocMax, blocMax
+}
+
+var heapStart uintptr
+
+// defaultMemoryLimit leaves a reserve for fragmentation, because linear memory never shrinks.
+func defaultMemoryLimit() int64 {
+	limit, ok := parseByteCount(gogetenv("EUSTON_MEMORY_LIMIT"))
+	if !ok {
+		limit = 4 << 30
+	}
+	return max(limit-int64(heapStart), 0) / 5 * 4
+}
+
+// withHostResult runs a host call whose result has an unknown size, and keeps that result until read
+// returns. The host writes it beyond the end of the heap, so call must not allocate.
+//
+//go:linkname withHostResult
+func withHostResult(call, read func()) {
+	var start unsafe.Pointer
+	var length uintptr
+	systemstack(func() {
+		*nextHostResult() = uint32(bloc)
+		call()
+		blocMax = uintptr(currentMemory()) * physPageSize
+		length = memRound(uintptr(*nextHostResult()) - bloc)
+		start = sbrk(length)
+	})
+	read()
+	if length > 0 {
+		sysFreeOS(start, length)
+	}
+}

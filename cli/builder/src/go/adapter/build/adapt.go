@@ -1,0 +1,183 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const (
+	unixPackage   = "golang.org/x/sys/unix"
+	stubsVariable = "EUSTON_GO_ALLOW_STUBS"
+)
+
+// These compile for wasip1, but then watch no files, or do not notice that the server has closed a pooled connection.
+var prefersLinux = regexp.MustCompile(`^github\.com/(fsnotify/fsnotify(/internal)?|go-sql-driver/mysql|(redis/go-redis|go-redis/redis)(/v\d+)?/internal/pool)$`)
+
+// An adaptation chooses, for each package outside the standard library, its files for wasip1 or those for Linux.
+// The project's own packages try Linux first, and others try it if they do not compile.
+type adaptation struct {
+	*toolchain
+	adapter   string
+	choices   map[string]*choice
+	hasDriver bool
+}
+
+type choice struct {
+	cgo cgoUse
+	// The files that only one of the two systems selects.
+	differing []sourceFile
+	// Set while the package has its files for Linux.
+	undo func()
+	// The error of the first attempt.
+	failure string
+}
+
+// adaptPackages changes the overlay until every package compiles.
+func adaptPackages(t *toolchain, adapter, entry string) error {
+	a := adaptation{toolchain: t, adapter: adapter, choices: map[string]*choice{}}
+	for compile := false; ; {
+		all, err := t.list(entry, compile)
+		if err != nil {
+			return err
+		}
+		var changed bool
+		var failures []error
+		for _, p := range all {
+			var err error
+			if c := a.choices[p.ImportPath]; c == nil && !p.Standard {
+				changed, err = true, a.prepare(p)
+			} else if p.Error != nil && compile {
+				changed, err = true, a.retry(p, c)
+			}
+			if err != nil && p.DepOnly {
+				err = fmt.Errorf("%w\n  imported through %s", err, importChain(all, p.ImportPath))
+			}
+			failures = append(failures, err)
+		}
+		if err := errors.Join(failures...); err != nil || compile && !changed {
+			return err
+		}
+		// A change may bring further imports, which are prepared before the next compilation.
+		compile = !changed
+	}
+}
+
+func (a *adaptation) prepare(p *pkg) error {
+	c := new(choice)
+	a.choices[p.ImportPath] = c
+	if p.ImportPath == unixPackage && p.Dir != "" {
+		return a.provideUnix(p)
+	}
+	if len(p.IgnoredGoFiles) == 0 && !p.isOwn() {
+		return nil
+	}
+	sources, err := readSources(a.files, p)
+	if err != nil {
+		return err
+	}
+	c.cgo = classifyCgo(sources, a.tags())
+	if c.cgo >= stubWithoutCgo && !slices.Contains(strings.Split(os.Getenv(stubsVariable), ","), p.ImportPath) {
+		if c.cgo == requiredCgo {
+			return needsCgo(p)
+		}
+		return fmt.Errorf("%w\n  if the service never calls it, set %s=%s", needsCgo(p), stubsVariable, p.ImportPath)
+	}
+	for _, file := range sources {
+		// No architecture matches, so this selects neither assembly nor stubs for browsers.
+		forLinux := file.isForLinux("generic", false, a.tags())
+		if forLinux != file.selected {
+			c.differing = append(c.differing, file)
+		}
+		// Other programs must not import the host's database interface, which needs a capability.
+		if p.isOwn() && !a.hasDriver && (forLinux || file.selected) && file.hasString(isDriverName) {
+			a.hasDriver = true
+			if err := addDriver(a.toolchain, a.adapter); err != nil {
+				return err
+			}
+		}
+	}
+	if p.isOwn() && !slices.ContainsFunc(c.differing, namesWasm) || prefersLinux.MatchString(p.ImportPath) {
+		return a.useLinuxFiles(p, c)
+	}
+	return nil
+}
+
+func isDriverName(text string) bool { return text == "euston" }
+
+func namesWasm(file sourceFile) bool {
+	conditions := file.name + constraintLine.FindString(file.text)
+	return file.selected && (strings.Contains(conditions, "wasip1") || strings.Contains(conditions, "wasm"))
+}
+
+func needsCgo(p *pkg) error {
+	return fmt.Errorf("package %s needs cgo, which Wasm does not have; use a package in pure Go", p.ImportPath)
+}
+
+func (a *adaptation) provideUnix(p *pkg) error {
+	dir, err := a.editableDir(p)
+	if err != nil {
+		return err
+	}
+	for _, name := range p.GoFiles {
+		a.files.remove(filepath.Join(dir, name))
+	}
+	return a.files.addTree(filepath.Join(a.adapter, "_overlay/unix"), dir)
+}
+
+// retry gives a package that does not compile its other files, or fails.
+func (a *adaptation) retry(p *pkg, c *choice) error {
+	message := a.readable(p.Error.Err)
+	switch {
+	case p.Dir == "" || c == nil:
+		return errors.New(message)
+	case c.failure == "" && c.undo != nil:
+		c.undo()
+		c.failure, c.undo = message, nil
+		fmt.Fprintf(os.Stderr, "warning: package %s gets its files for other systems, because those for Linux do not compile:\n  %s\n", p.ImportPath, message)
+		return nil
+	case c.failure == "" && len(c.differing) > 0:
+		c.failure = message
+		return a.useLinuxFiles(p, c)
+	case c.cgo != noCgo && !p.isOwn():
+		return needsCgo(p)
+	}
+	return fmt.Errorf("package %s does not compile for Wasm:\n  %s", p.ImportPath, message)
+}
+
+// readable indents a compiler's messages, and restores the names of copied files.
+func (a *adaptation) readable(message string) string {
+	copies := regexp.QuoteMeta(filepath.Join(filepath.Base(a.files.work), filepath.Base(a.files.copies())))
+	message = regexp.MustCompile(`^# .*\n|\S*`+copies).ReplaceAllString(message, "")
+	return strings.NewReplacer(enabledSuffix, ".go", "\n", "\n  ").Replace(strings.TrimSpace(message))
+}
+
+func (a *adaptation) useLinuxFiles(p *pkg, c *choice) error {
+	if len(c.differing) == 0 {
+		return nil
+	}
+	dir, err := a.editableDir(p)
+	if err != nil {
+		return err
+	}
+	before := map[string]string{}
+	for _, file := range c.differing {
+		path := filepath.Join(dir, file.name)
+		if file.selected {
+			before[path] = a.files.actual(path)
+			a.files.remove(path)
+			continue
+		}
+		before[enabledPath(path)] = ""
+		if err := enableFile(a.files, path); err != nil {
+			return err
+		}
+	}
+	c.undo = func() { maps.Copy(a.files.Replace, before) }
+	return nil
+}

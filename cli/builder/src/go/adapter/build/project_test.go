@@ -1,0 +1,171 @@
+package main
+
+import (
+	"archive/zip"
+	"bytes"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+type files = map[string]string
+
+var adapterDir, _ = filepath.Abs("..")
+
+// A library whose only implementation is for Linux, and a program that prints its text.
+var (
+	library = files{
+		"lib.go":       "package lib\nvar Text = text",
+		"lib_linux.go": "package lib\nimport \"syscall\"\nconst _, text = syscall.MSG_PEEK, \"from the library\"",
+	}
+	program = files{
+		"go.mod":  "module app\ngo 1.26\nrequire example.com/lib v1.0.0",
+		"main.go": "package main\nimport \"example.com/lib\"\nfunc main() { println(lib.Text) }",
+	}
+)
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func write(t *testing.T, dir string, all files) {
+	for name, text := range all {
+		check(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o777))
+		check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o777))
+	}
+}
+
+func goCommand(t *testing.T, args ...string) string {
+	output, err := exec.Command("go", args...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	return strings.TrimSpace(string(output))
+}
+
+// enterProject changes to a new copy of the program, whose library comes from a module proxy on disk.
+func enterProject(t *testing.T, library files) {
+	var archive bytes.Buffer
+	writer, dir := zip.NewWriter(&archive), t.TempDir()
+	for name, text := range library {
+		file, err := writer.Create("example.com/lib@v1.0.0/" + name)
+		check(t, err)
+		file.Write([]byte(text))
+	}
+	check(t, writer.Close())
+	write(t, dir+"/example.com/lib/@v", files{
+		"v1.0.0.zip": archive.String(), "v1.0.0.mod": "module example.com/lib\n", "v1.0.0.info": `{"Version": "v1.0.0"}`,
+	})
+	for name, value := range (files{"GOPROXY": "file://" + dir, "GOSUMDB": "off", "GOMODCACHE": dir + "/cache", "GOFLAGS": "-modcacherw"}) {
+		t.Setenv(name, value)
+	}
+	write(t, dir+"/my app", program)
+	t.Chdir(dir + "/my app")
+	goCommand(t, "mod", "tidy")
+}
+
+func buildHere(t *testing.T, entry string) (string, error) {
+	err := run(options{adapter: adapterDir, work: t.TempDir(), output: "app.wasm"}, []string{entry})
+	module, _ := os.ReadFile("app.wasm")
+	return string(module), err
+}
+
+func TestEveryKindOfProjectIsBuiltWithoutChangesToIt(t *testing.T) {
+	built := files{}
+	for name, prepare := range map[string]func(*testing.T){
+		"module":    func(*testing.T) {},
+		"vendor":    func(t *testing.T) { goCommand(t, "mod", "vendor") },
+		"workspace": func(t *testing.T) { goCommand(t, "-C", "..", "work", "init", "my app") },
+		"downloaded toolchain": func(t *testing.T) {
+			root := os.Getenv("GOMODCACHE") + "/toolchain"
+			check(t, os.Symlink(goCommand(t, "env", "GOROOT"), root))
+			t.Setenv("GOROOT", root)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			enterProject(t, library)
+			prepare(t)
+			before := goCommand(t, "mod", "edit", "-print")
+			module, err := buildHere(t, ".")
+			check(t, err)
+			if !strings.Contains(module, "from the library") || goCommand(t, "mod", "edit", "-print") != before {
+				t.Error("the library is missing, or go.mod has changed")
+			}
+			built[name] = module
+		})
+	}
+	if built["module"] != built["downloaded toolchain"] {
+		t.Error("the same source in another directory gave other bytes")
+	}
+}
+
+func TestTheScriptAppliesGOFLAGSOnlyToTheProject(t *testing.T) {
+	enterProject(t, library)
+	goCommand(t, "mod", "vendor")
+	write(t, ".", files{
+		"own overlay": `{"Replace": {"extra.go": "extra.txt"}}`,
+		"extra.txt":   "//go:build extra && unix\n\npackage main\nvar version string\nfunc init() { println(\"from the overlay\", version) }",
+	})
+	t.Setenv("GOFLAGS", `-mod=vendor -tags=extra '-overlay=own overlay'`)
+	t.Setenv("GOOS", "windows")
+	output, err := exec.Command("sh", adapterDir+"/build.sh", "--", ".").CombinedOutput()
+	if module, _ := os.ReadFile(".euston/build/app.wasm"); !bytes.Contains(module, []byte("from the overlay")) {
+		t.Errorf("%v: %s", err, output)
+	}
+}
+
+func TestAnotherReleaseIsRefusedByName(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	for _, release := range []string{"go1.25.9", "go1.28.0"} {
+		write(t, dir, files{"go": "#!/bin/sh\necho " + release})
+		output, err := exec.Command("sh", adapterDir+"/build.sh", ".").CombinedOutput()
+		if err == nil || !strings.Contains(string(output), release+" is not supported") {
+			t.Errorf("%v: %s", err, output)
+		}
+	}
+}
+
+func TestAPackageThatCannotWorkIsNamed(t *testing.T) {
+	const withCgo = "package lib\n// Large enough to be the main part of the package, as the bindings of a C library are.\nimport \"C\"\n"
+	const withoutCgo, needsCgo = "//go:build !cgo\n\npackage lib\nconst _ = ", "package example.com/lib needs cgo"
+	for name, one := range map[string]struct {
+		files
+		want string
+	}{
+		"cgo":          {files{"c.go": withCgo}, needsCgo},
+		"stub":         {files{"c.go": withCgo, "go.go": withoutCgo + `"requires cgo"`}, needsCgo},
+		"optional cgo": {files{"c.go": withCgo, "go.go": withoutCgo + `"slower"`}, ""},
+		"system call":  {files{"a.go": "package lib\nimport \"syscall\"\nvar _ = syscall.PtraceAttach"}, "undefined: syscall.PtraceAttach"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			maps.Copy(one.files, files{"lib.go": "package lib\nvar Text int"})
+			enterProject(t, one.files)
+			if _, err := buildHere(t, "."); one.want == "" {
+				check(t, err)
+			} else if err == nil || !strings.Contains(err.Error(), one.want) || !strings.HasSuffix(err.Error(), "app -> example.com/lib") {
+				t.Errorf("got %v", err)
+			}
+			if name == "stub" {
+				t.Setenv(stubsVariable, "example.com/lib")
+				_, err := buildHere(t, ".")
+				check(t, err)
+			}
+		})
+	}
+}
+
+func TestTheEntryMustBeOneMainPackage(t *testing.T) {
+	enterProject(t, library)
+	for entry, want := range (files{"example.com/lib": "is not one main package", "./absent": "directory not found"}) {
+		if _, err := buildHere(t, entry); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", entry, err)
+		}
+	}
+}

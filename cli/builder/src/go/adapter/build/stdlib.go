@@ -1,0 +1,166 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+)
+
+// Go's in-memory network, and the other stubs that _overlay/std or a file of enabledFiles replaces.
+var removedFiles = strings.Fields(`
+	net/fd_fake net/fd_wasip1 net/file_wasip1 net/interface_stub net/net_fake net/sock_stub net/sockopt_fake
+	net/tcpsockopt_stub net/http/transport_default_wasm crypto/x509/root_wasm time/zoneinfo_wasip1
+	os/executable_wasm os/pipe_wasm os/sys_bsd`)
+
+// Go's own code for other systems, which runs unchanged.
+var enabledFiles = strings.Fields(`
+	net/fd_posix net/fd_unix net/file_stub net/sock_posix net/http/transport_default_other
+	crypto/x509/root_linux time/zoneinfo_unix`)
+
+// An edit replaces every match in a file of the standard library, and fails if there is none.
+type edit struct{ file, pattern, replacement string }
+
+// prologue puts a statement at the start of a function, and keeps the line numbers.
+func prologue(file, function, statement string) edit {
+	return edit{file, `^func ` + regexp.QuoteMeta(function) + `\(.*\{$`, "$0 " + statement + ";"}
+}
+
+// override frees a name for _overlay/std. The original gets the prefix "stock".
+func override(file, name string) edit {
+	return edit{file, `^(func|type) (` + name + `)\b`, "$1 stock$2"}
+}
+
+func forDescriptors(file, function, results string) edit {
+	return prologue(file, function, "if fd >= firstDescriptor { return "+results+" }")
+}
+
+var edits = []edit{
+	override("runtime/os_wasip1.go", "exit"),
+	override("runtime/os_wasip1.go", "nanotime1"),
+	{"runtime/os_wasm.go", `^\tblocMax = .*`, "skipAdapterPages()"},
+	{"runtime/os_wasm.go", `^const _NSIG = 0`, "const _NSIG = 32"},
+	{"runtime/timestub.go", `sec, nsec = walltime\(\)\n.*`, "\nreturn bothClocks()"},
+	{"runtime/proc.go", `(now, pollUntil, _ := pp\.timers\.check\()0`, "${1}pollIfOverdue(pp)"},
+	// Unless the collector has idle work, the blocking poll follows at once, and one host call suffices.
+	{"runtime/proc.go", `sched\.pollingNet\.Swap\(1\) == 0`, "gcBlackenEnabled != 0 && $0"},
+	{"runtime/stack.go", `^\t// Allocate a bigger segment and move the stack\.`, "resumeIfStackSuffices(gp)"},
+	prologue("runtime/mcache.go", "(c *mcache) refill", "countSpanRefill()"),
+	prologue("runtime/mgcpacer.go", "readGOMEMLIMIT", `if gogetenv("GOMEMLIMIT") == "" { return defaultMemoryLimit() }`),
+	prologue("runtime/lock_wasip1.go", "notetsleepg", "if ns < 0 { parkOnNote(n); return true }"),
+	prologue("runtime/lock_wasip1.go", "notewakeup", "if n.key > 1 { wakeParkedNote(n); return }"),
+
+	override("syscall/fs_wasip1.go", "Open"),
+	override("syscall/fs_wasip1.go", "Pipe"),
+	override("syscall/syscall_wasip1.go", "Getrlimit"),
+	override("syscall/syscall_wasip1.go", "Kill"),
+	override("syscall/syscall_wasip1.go", "SysProcAttr"),
+	forDescriptors("syscall/fs_wasip1.go", "Read", "readDescriptor(fd, b)"),
+	forDescriptors("syscall/fs_wasip1.go", "Write", "writeDescriptor(fd, b)"),
+	forDescriptors("syscall/fs_wasip1.go", "Close", "closeDescriptor(fd)"),
+	forDescriptors("syscall/fs_wasip1.go", "Fstat", "statDescriptor(fd, st)"),
+	forDescriptors("syscall/fs_wasip1.go", "fd_fdstat_get_flags", "FDFLAG_NONBLOCK, nil"),
+	forDescriptors("syscall/fs_wasip1.go", "fd_fdstat_get_type", "descriptorType(fd)"),
+	forDescriptors("syscall/syscall_wasip1.go", "SetNonblock", "nil"),
+	{"syscall/fs_wasip1.go", `stringslite\.HasPrefix\(path, p\.name\)`, "$0 && isWithin(path, p.name)"},
+	{"syscall/fs_wasip1.go", `cwd = preopens\[0\]\.name`, `cwd = "/"`},
+	prologue("syscall/fs_wasip1.go", "preparePath", "path = EustonHostPath(path)"),
+	prologue("syscall/fs_wasip1.go", "Openat", "path = EustonHostPath(path)"),
+	prologue("syscall/fs_wasip1.go", "Symlink", "path = EustonHostPath(path)"),
+	{"internal/syscall/unix/at_wasip1.go", `^func [A-Z].*\bpath string.*\{$`, "$0 path = syscall.EustonHostPath(path);"},
+	{"internal/syscall/unix/at_wasip1.go", `^func [A-Z].*\bnewpath string.*\{$`,
+		"$0 oldpath, newpath = syscall.EustonHostPath(oldpath), syscall.EustonHostPath(newpath);"},
+	prologue("internal/syscall/unix/utimes_wasip1.go", "Utimensat", "path = syscall.EustonHostPath(path)"),
+	{"internal/poll/fd_unix.go", `(?s)(^func \(fd \*FD\) Read\(.*?)fd\.pd\.prepareRead\(fd\.isFile\)`, "${1}fd.prepareStreamRead()"},
+
+	prologue("os/signal/signal_unix.go", "enableSignal", "watchStop(sig)"),
+	prologue("os/signal/signal_unix.go", "ignoreSignal", "watchStop(sig)"),
+
+	prologue("net/lookup_unix.go", "(r *Resolver) lookupHost", "if !r.hasOwnDial() { return hostLookupHost(ctx, host) }"),
+	prologue("net/lookup_unix.go", "(r *Resolver) lookupIP", "if !r.hasOwnDial() { return hostLookupIP(ctx, network, host) }"),
+	prologue("net/lookup.go", "(r *Resolver) dial", "if !r.hasNameServer() { return nil, errNoNameServer }"),
+}
+
+func adaptStandardLibrary(t *toolchain, adapter string) error {
+	window, err := os.ReadFile(filepath.Join(adapter, "_overlay/stack_window.s"))
+	if err != nil {
+		return err
+	}
+	linux, err := t.files.read(t.source("syscall/zerrors_linux_amd64.go"))
+	if err != nil {
+		return err
+	}
+	messages := t.source("syscall/tables_wasip1.go")
+	table, err := t.files.read(messages)
+	if err != nil {
+		return err
+	}
+	if err := t.files.write(messages, withLinuxMessages(table, linux)); err != nil {
+		return err
+	}
+	for _, name := range removedFiles {
+		t.files.remove(t.source(name + ".go"))
+	}
+	for _, name := range enabledFiles {
+		if err := enableFile(t.files, t.source(name+".go")); err != nil {
+			return err
+		}
+	}
+	loop := edit{"runtime/asm_wasm.s", `(?s)^TEXT wasm_pc_f_loop\(.*?\tLoop\n`, "${0}" + strings.ReplaceAll(string(window), "$", "$$")}
+	for _, one := range append(edits, loop) {
+		if err := one.apply(t); err != nil {
+			return err
+		}
+	}
+	return t.files.addTree(filepath.Join(adapter, "_overlay/std"), t.source(""))
+}
+
+// addDriver registers the driver "euston" in database/sql, so that go.mod needs no entry for it.
+func addDriver(t *toolchain, adapter string) error {
+	if err := t.files.addTree(filepath.Join(adapter, "sqlite"), t.source("database/sql/internal/sqlite")); err != nil {
+		return err
+	}
+	if err := t.files.addTree(filepath.Join(adapter, "_overlay/sql"), t.source("database/sql")); err != nil {
+		return err
+	}
+	return prologue("database/sql/convert.go", "convertAssignRows", "if sqliteTime(dest, src) { return nil }").apply(t)
+}
+
+func (e edit) apply(t *toolchain) error {
+	path, pattern := t.source(e.file), regexp.MustCompile("(?m)"+e.pattern)
+	text, err := t.files.read(path)
+	if err != nil {
+		return err
+	}
+	if !pattern.MatchString(text) {
+		return fmt.Errorf("this build of %s is not supported: its %s does not match %s", t.env.GOVERSION, e.file, e.pattern)
+	}
+	return t.files.write(path, pattern.ReplaceAllString(text, e.replacement))
+}
+
+var (
+	errorNumber  = regexp.MustCompile(`(E\w+) += Errno\((0x\w+)\)`)
+	errorMessage = regexp.MustCompile(`\t(\w+): +(".*"),`)
+)
+
+// withLinuxMessages gives errors the text that they have on Linux, which programs log and compare.
+func withLinuxMessages(table, linux string) string {
+	linux, _, _ = strings.Cut(linux, "var signals")
+	messages := map[string]string{}
+	for _, match := range errorMessage.FindAllStringSubmatch(linux, -1) {
+		messages[match[1]] = match[2]
+	}
+	for _, match := range errorNumber.FindAllStringSubmatch(linux, -1) {
+		var number int
+		if _, err := fmt.Sscan(match[2], &number); err == nil {
+			messages[match[1]] = messages[fmt.Sprint(number)]
+		}
+	}
+	return errorMessage.ReplaceAllStringFunc(table, func(row string) string {
+		if name := errorMessage.FindStringSubmatch(row)[1]; messages[name] != "" {
+			return "\t" + name + ": " + messages[name] + ","
+		}
+		return row
+	})
+}

@@ -1,0 +1,3 @@
+module euston
+
+go 1.26

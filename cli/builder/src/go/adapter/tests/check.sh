@@ -1,0 +1,22 @@
+#!/bin/sh
+# Runs gofmt, go vet and the unit tests of the adapter. Needs tests/fetch-tools.sh.
+set -eu
+adapter=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
+cd "$adapter/../../../../.."
+fetched=$PWD/target/tools/frameworks/go
+while IFS= read -r setting; do
+    export "${setting?}"
+done <"$fetched/env"
+
+unformatted=$(gofmt -l cli/builder/src/go tests/frameworks/go)
+if [ -n "$unformatted" ]; then
+    echo "run gofmt -w on $unformatted" >&2
+    exit 1
+fi
+go -C "$adapter" vet ./...
+go -C "$adapter" test -vet=off ./...
+go -C "$adapter/../template" vet .
+go -C tests/frameworks/go vet ./hello
+go -C "$fetched/module" vet ./front ./probe
+# Addresses from the host are integers, and some edits return before the original code.
+sh "$adapter/build.sh" -vet -- -unsafeptr=false -unreachable=false runtime syscall os os/signal net database/sql/...

@@ -1,0 +1,52 @@
+#!/bin/sh
+# Prepares DIR for the tests of Go: a vendor folder from the sources in Debian 13, so that no module proxy is needed,
+# the native and Wasm builds of the programs here, and `env`. Needs `tests/fetch-toolchains.sh go`.
+#
+#   fetch.sh DIR [PROGRAM...]
+set -eu
+here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
+mkdir -p "$1"
+dir=$(CDPATH='' cd -- "$1" && pwd)
+shift
+cd "$here/../../.."
+root=$PWD
+. tests/apt.sh
+
+libraries='filippo-edwards25519 github-beorn7-perks github-cespare-xxhash github-fsnotify-fsnotify github-go-chi-chi
+github-go-sql-driver-mysql github-golang-protobuf-1-5 github-gomodule-redigo github-gorilla-websocket github-jackc-chunkreader-v2
+github-jackc-pgconn github-jackc-pgio github-jackc-pgpassfile github-jackc-pgproto3-v2 github-jackc-pgservicefile github-jackc-pgtype
+github-jackc-pgx-v4 github-klauspost-compress github-mattn-go-isatty github-mattn-go-sqlite3 github-munnerz-goautoneg
+github-prometheus-client-golang github-prometheus-client-model github-prometheus-common github-prometheus-procfs github-sirupsen-logrus
+golang-x-crypto golang-x-net golang-x-sys golang-x-text google-genproto google-grpc google-protobuf'
+
+[ -d "$dir/module/vendor" ] || (
+    apt_prepare "$dir/module"
+    apt_unpack debian-archive-keyring
+    keys=$PWD/root/usr/share/keyrings/debian-archive-keyring.gpg
+    echo "deb [signed-by=$keys] http://deb.debian.org/debian trixie main" >trixie.list
+    printf 'Dir::Etc::SourceList "%s";\nDir::Etc::SourceParts "-";\n' "$PWD/trixie.list" >trixie.conf
+    export APT_CONFIG="$PWD/trixie.conf"
+    apt_run apt-get -qq update
+    # shellcheck disable=SC2046,SC2086 # lists of package names
+    apt_unpack $(printf 'golang-%s-dev ' $libraries)
+    python3 "$here/vendor.py" root/usr/share/gocode/src module
+    # A patch of Debian omits the major version.
+    sed -i 's,cespare/xxhash",cespare/xxhash/v2",' module/vendor/github.com/klauspost/compress/zstd/*.go
+    mv module "$dir/module"
+)
+
+goroot=$("${EUSTON_TOOLCHAINS:-$root/target/tools/toolchains}/python/bin/go" env GOROOT)
+# Go's build cache is not under DIR, because every build changes it.
+settings="GOFLAGS=-trimpath GOPROXY=off GOTOOLCHAIN=local CGO_ENABLED=0"
+# shellcheck disable=SC2086 # a list of assignments
+printf '%s\n' "PATH=$goroot/bin:$PATH" "GOCACHE=$("$goroot/bin/go" env GOCACHE)" $settings >"$dir/env"
+# shellcheck disable=SC2086,SC2163
+export PATH="$goroot/bin:$PATH" $settings
+
+cd "$dir/module"
+for program; do
+    rm -rf "$program"
+    cp -R "$here/$program" .
+    sh "$root/cli/builder/src/go/adapter/build.sh" -o "$dir/$program.wasm" "./$program"
+    go build -buildvcs=false -o "$dir/$program" "./$program"
+done

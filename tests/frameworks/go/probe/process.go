@@ -1,0 +1,116 @@
+package main
+
+import (
+	"bytes"
+	"crypto/rand"
+	"embed"
+	"encoding/json"
+	"io"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"text/template"
+	"time"
+)
+
+//go:embed pages
+var pages embed.FS
+
+var garbage []byte
+
+func depth(n int) int {
+	if n == 0 {
+		return largeFrame(n)
+	}
+	return depth(n-1) + 1
+}
+
+//go:noinline
+func largeFrame(n int) int {
+	var frame [100_000]byte
+	frame[n] = 1
+	return bytes.IndexByte(frame[:], 1)
+}
+
+func init() {
+	checks["build-tags"] = func(say report) { say(selectedFor) }
+	checks["templates"] = func(say report) {
+		var text strings.Builder
+		ok(must(template.ParseFS(pages, "pages/*")).Execute(&text, "embed"))
+		ok(must(template.ParseGlob("probe/pages/*.html")).Execute(&text, "disk"))
+		say(&text)
+	}
+	checks["files"] = func(say report) {
+		dir := must(os.MkdirTemp("", "probe"))
+		ok(os.WriteFile(dir+"/a", []byte("text"), 0o600))
+		ok(os.Rename(dir+"/a", dir+"/b"))
+		say(string(must(os.ReadFile(dir+"/b"))), must(os.ReadDir(dir)))
+		root := must(os.OpenRoot(dir))
+		say(errorOf(os.Open(dir+"/\xff")) != nil, errorOf(root.Open("\xff")) != nil, errorOf(root.Stat("\xff")) != nil)
+		say(root.Chtimes("\xff", time.Now(), time.Now()) != nil, root.Rename("\xff", "c") != nil)
+		say(root.Close(), os.RemoveAll(dir), errorOf(os.Open("/absent")))
+		// /etc/ssl/certs is a mount, and has ca-certificates.crt.
+		say(errorOf(os.Stat("/etc/ssl/certsca-certificates.crt")))
+		say(os.WriteFile("/dev/null", []byte("x"), 0), must(os.ReadFile("/dev/null")), filepath.IsAbs(must(os.Executable())))
+	}
+	checks["pipe"] = func(say report) {
+		r, w, err := os.Pipe()
+		ok(err)
+		defer r.Close()
+		sent := make([]byte, 1<<20)
+		must(rand.Read(sent))
+		go func() {
+			must(w.Write(sent))
+			w.Close()
+		}()
+		say(bytes.Equal(must(io.ReadAll(r)), sent), bytes.Count(sent, []byte{0}) < len(sent)/100)
+	}
+	checks["time"] = func(say report) {
+		summer := time.Unix(1_720_000_000, 0)
+		say(summer, summer.In(must(time.LoadLocation("America/New_York"))), errorOf(time.LoadLocation("No/Where")))
+		file := must(os.CreateTemp("", "probe"))
+		say(time.Since(must(file.Stat()).ModTime()).Abs() < time.Minute, file.Close(), os.Remove(file.Name()))
+	}
+	checks["signals"] = func(say report) {
+		received := make(chan os.Signal, 1)
+		signal.Notify(received, syscall.SIGHUP, syscall.SIGUSR1)
+		for _, one := range []os.Signal{syscall.SIGHUP, syscall.SIGUSR1} {
+			say(must(os.FindProcess(os.Getpid())).Signal(one), <-received)
+		}
+		signal.Stop(received)
+		say(syscall.Kill(os.Getpid(), syscall.SIGUSR1), syscall.Kill(os.Getpid(), 0))
+	}
+	checks["recursion"] = func(say report) {
+		// The second round runs on a stack that has already grown.
+		for range 2 {
+			var value any
+			say(json.Unmarshal([]byte(strings.Repeat("[", 10_000)+strings.Repeat("]", 10_000)), &value), depth(500_000))
+		}
+	}
+	checks["preemption"] = func(say report) {
+		var done atomic.Bool
+		time.AfterFunc(time.Millisecond, func() { done.Store(true) })
+		for !done.Load() {
+			garbage = make([]byte, 100)
+		}
+		time.AfterFunc(time.Millisecond, func() { done.Store(false) })
+		for done.Load() {
+			time.Now()
+		}
+		say("the timers ran")
+	}
+	podChecks["hostname"] = func(say report) { say(must(os.Hostname())) }
+	// Without a memory limit, the collector would let the heap grow to twice what is kept.
+	podChecks["memory"] = func(say report) {
+		var kept [150][]byte
+		for i := range 4 * len(kept) {
+			kept[i%len(kept)] = make([]byte, 1<<20)
+		}
+		runtime.KeepAlive(&kept)
+		say("kept", len(kept), "MiB")
+	}
+}
