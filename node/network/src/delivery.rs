@@ -1,18 +1,20 @@
 //! Delivers requests to the pods and warm standbys of this node, subject to NetworkPolicies.
 //!
 //! An HTTP component gets a request by a function call. A guest that listens on a socket gets it
-//! over a new connection.
+//! over a connection, which is reused only behind an HTTP port.
 
+use crate::activator::CPU_BOUND;
 use crate::body::{Body, holding, plain};
 use crate::event::{EVENT_OPTIONS, EventDelivery};
-use crate::extensions::{ForStandby, sender};
+use crate::extensions::{ForHttpPort, ForStandby, sender, source_address};
 use crate::handler::{Handlers, Undelivered};
+use crate::http_port::HttpPort;
 use crate::message::{normalize_response, strip_hop_by_hop};
 use crate::migration::{self, Migration};
 use crate::netpolicy::{Flow, NetPolicies, Peer, Protocol, guarded, unless_revoked};
 use crate::protocol::BackendProtocol;
 use crate::relay::Relay;
-use crate::socket_table::{Client, SocketTable};
+use crate::socket_table::{Client, RequestGuard, SocketTable};
 use crate::standby::WarmStandby;
 use crate::table::ServiceTable;
 use crate::traffic::{FailureCause, Observer};
@@ -31,6 +33,9 @@ use tokio_util::sync::CancellationToken;
 
 /// How often a request that waits for a pod looks for its listener.
 const EXPECTED_POLL: Duration = Duration::from_millis(10);
+
+const NOT_LISTENING: &str = "no container of a pod listens there";
+const NO_STANDBY: &str = "there is no pod and no warm standby";
 
 /// What listens on a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,7 +97,7 @@ impl Delivery {
         if let Some(ForStandby(key)) = request.extensions().get() {
             return match self.table.standbys().find(key, to.ip()) {
                 Some(standby) => Box::pin(self.to_standby(&standby, to.port(), request)).await,
-                None => Err(no_standby(request)),
+                None => Err(refuse(request, NO_STANDBY)),
             };
         }
         if self.is_awaited(to) {
@@ -113,7 +118,7 @@ impl Delivery {
         request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {
         if port != standby.port {
-            return Err(no_standby(request));
+            return Err(refuse(request, NO_STANDBY));
         }
         let to = Peer::Pod(standby.pod.clone());
         let handler = &standby.handler;
@@ -185,25 +190,40 @@ impl Delivery {
         to: SocketAddr,
         mut request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {
-        let in_flight = self.sockets.begin_request(to.ip());
-        let client = Client::node();
-        let stream = match self.sockets.listener(to, true) {
-            Some((listener, ports)) => client.enter(&listener, to, &ports).await.ok(),
-            None => None,
+        let is_http_port = request.extensions().get::<ForHttpPort>().is_some();
+        let Some((listener, ports)) = self.sockets.listener(to, !is_http_port) else {
+            return Err(refuse(request, NOT_LISTENING));
         };
-        let Some(stream) = stream else {
-            return Err(Undelivered::Refused {
-                request: Box::new(request),
-                why: "no container of a pod listens there",
-            });
-        };
-        if let Peer::Pod(pod) = self.policies.peer(to.ip()) {
+        let mut in_flight = RequestGuard::begin(&ports);
+        // Probes, hooks and the pod's own containers have no other endpoint.
+        if listener.is_draining() && source_address(&request).is_some_and(|from| from != to.ip()) {
+            return Err(refuse(request, "the pod is terminating"));
+        }
+        let pod = self.policies.peer(to.ip());
+        if let Peer::Pod(pod) = &pod {
             let name = pod.tcp_port_name(to.port());
             BackendProtocol::declare(name.and_then(BackendProtocol::from_port_name), &mut request);
         }
         request.headers_mut().remove(&EVENT_OPTIONS);
-        let response = stream_client::send(&self.relay, stream, request).await;
-        let response = response.map_err(Undelivered::Failed)?;
+        let response = if is_http_port && let Some(port) = listener.attachment::<HttpPort>() {
+            request.headers_mut().remove(&CPU_BOUND);
+            let call = port.first_calls.begin(&request);
+            let outcome = port
+                .send(&self.relay, (&listener, &ports), to, request)
+                .await;
+            if let (Some(call), Peer::Pod(pod)) = (call, &pod) {
+                port.first_calls
+                    .end(call, &outcome, pod, self.table.first_calls());
+            }
+            outcome?
+        } else {
+            let Ok(stream) = Client::node().enter(&listener, to, &ports).await else {
+                return Err(refuse(request, NOT_LISTENING));
+            };
+            let response = stream_client::send(&self.relay, stream, request).await;
+            response.map_err(Undelivered::Failed)?
+        };
+        in_flight.respond();
         Ok(response.map(|body| holding(body, in_flight)))
     }
 
@@ -246,9 +266,7 @@ impl Delivery {
     }
 }
 
-fn no_standby(request: Request<Body>) -> Undelivered {
-    Undelivered::Refused {
-        request: Box::new(request),
-        why: "there is no pod and no warm standby",
-    }
+fn refuse(request: Request<Body>, why: &'static str) -> Undelivered {
+    let request = Box::new(request);
+    Undelivered::Refused { request, why }
 }

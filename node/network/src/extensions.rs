@@ -16,6 +16,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ForStandby(pub(crate) SetKey);
 
+/// Marks a request to an HTTP port of a Service.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ForHttpPort;
+
 /// The request extension that identifies the sender.
 #[derive(Debug, Clone)]
 pub(crate) struct Sender(pub(crate) Peer);

@@ -15,6 +15,7 @@
 //! | [`tunnel`] | Carries requests between two nodes |
 //! | `broker` | The address of Brokers, and the identities of Brokers and event deliveries |
 //! | `delivery`, `egress` | Pass a request to a pod of this node or to an external host, subject to NetworkPolicies |
+//! | `http_port` | The connections to a guest that listens behind an HTTP port of a Service |
 //! | `activator` | Holds the requests of a Service that is scaled to zero |
 //! | [`traffic`] | Counts and traces requests per workload |
 //! | `server`, `stream_client`, `outside` | HTTP servers and clients; `message` has the rules for forwarding, and `identify` confirms which Service an address leads to |
@@ -45,6 +46,7 @@ mod gateway;
 mod handler;
 mod host;
 mod hostname;
+mod http_port;
 mod identify;
 mod ipam;
 mod listeners;
@@ -110,6 +112,7 @@ pub use outside::{EgressClient, OutsideConfig, PodRoots, PodTls, TlsSetupError};
 pub use podnet::PodNet;
 pub use protocol::BackendProtocol;
 pub use remote::RemoteTransport;
+pub use socket_table::Drain;
 pub use standby::{SetKey, WarmStandby, WarmStandbys};
 pub use table::{
     ActivitySampler, Backend, Demand, Endpoint, EndpointSet, Hints, HostPort, LastEndpoint, Load,

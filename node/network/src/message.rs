@@ -160,6 +160,22 @@ pub(crate) fn normalize_request(
     Ok(())
 }
 
+/// The status that a response counts as. gRPC sends failures with status 200.
+#[inline]
+pub(crate) fn effective_status(response: &Response<Body>) -> StatusCode {
+    static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+    match response
+        .headers()
+        .get(&GRPC_STATUS)
+        .map(HeaderValue::as_bytes)
+    {
+        // UNKNOWN, INTERNAL and DATA_LOSS
+        Some(b"2" | b"13" | b"15") => StatusCode::INTERNAL_SERVER_ERROR,
+        Some(b"14") => StatusCode::SERVICE_UNAVAILABLE,
+        _ => response.status(),
+    }
+}
+
 /// Turns a backend's response into the form that clients get. An intermediary sends its own HTTP version (RFC 9110, 6.2).
 pub(crate) fn normalize_response(mut response: Response<Body>) -> Response<Body> {
     *response.version_mut() = Version::HTTP_11;

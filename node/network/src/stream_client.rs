@@ -43,7 +43,7 @@ pub(crate) fn send(
         } else {
             let (mut sender, connection) = http1::handshake(stream).await.map_err(failed)?;
             relay.spawn(drive(connection));
-            timeout(after, sender.send_request(origin_form(request))).await
+            timeout(after, sender.send_request(only_request(request))).await
         };
         let what = "the response of a pod";
         let response = response.map_err(|_| SendError::Timeout { what, after })?;
@@ -69,7 +69,7 @@ pub(crate) fn upgrade<'a>(
         };
         let (mut sender, connection) = http1::handshake(stream).await.map_err(failed)?;
         relay.spawn(drive(connection.with_upgrades()));
-        let response = timeout(after, sender.send_request(origin_form(request))).await;
+        let response = timeout(after, sender.send_request(only_request(request))).await;
         let response = response.map_err(|_| SendError::Timeout {
             what: "the response to an upgrade request",
             after,
@@ -81,12 +81,12 @@ pub(crate) fn upgrade<'a>(
 }
 
 /// Drives a connection until its response is read. The reader of the response sees any error.
-async fn drive(connection: impl Future<Output = Result<(), hyper::Error>>) {
+pub(crate) async fn drive(connection: impl Future<Output = Result<(), hyper::Error>>) {
     let _ = connection.await;
 }
 
 /// Converts a request to origin form: only the path in the URI, and the host in a header.
-fn origin_form(mut request: Request<Body>) -> Request<Body> {
+pub(crate) fn origin_form(mut request: Request<Body>) -> Request<Body> {
     if let Some(authority) = request.uri().authority()
         && !request.headers().contains_key(header::HOST)
         && let Ok(host) = HeaderValue::from_str(authority.as_str())
@@ -96,7 +96,12 @@ fn origin_form(mut request: Request<Body>) -> Request<Body> {
     let path = request.uri().path_and_query().cloned();
     *request.uri_mut() = path.map_or_else(|| Uri::from_static("/"), Uri::from);
     *request.version_mut() = Version::HTTP_11;
-    // The connection serves only this request, unless it is upgraded.
+    request
+}
+
+/// Prepares the only request of a connection, which is then closed or upgraded.
+fn only_request(request: Request<Body>) -> Request<Body> {
+    let mut request = origin_form(request);
     let headers = request.headers_mut();
     if !headers.contains_key(header::UPGRADE) {
         headers.insert(header::CONNECTION, HeaderValue::from_static("close"));

@@ -13,17 +13,16 @@ use crate::extensions::Admitted;
 use crate::identify;
 use crate::message::{self, ClientTls};
 use crate::podnet::PodNet;
-use crate::server::{Slot, boxed, closing, failure, is_last, with_read_timeout};
+use crate::server::{Slot, Upgrade, boxed, closing, failure, is_last, with_read_timeout};
 use crate::table::{OwnRoute, Service, Use};
 use crate::traffic::RouteFault;
 use euston_gateway::model::{Port, ServicePort, Socket, Target};
 use euston_gateway::policy::HttpsOnly;
 use euston_shares::Tenant;
 use http::uri::{Authority, PathAndQuery};
-use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
-use http::{Version, header, request};
+use http::{HeaderValue, Request, Response, StatusCode, Uri};
+use http::{header, request};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
@@ -76,8 +75,7 @@ impl Connection {
     }
 
     async fn pass_on(&self, mut request: Request<Incoming>) -> Response<Body> {
-        let upgrade = wanted_upgrade(&request);
-        let later = upgrade.is_some().then(|| hyper::upgrade::on(&mut request));
+        let upgrade = Upgrade::of(&mut request);
         let (mut head, body) = request.into_parts();
         let named =
             message::authority(&head).and_then(|one| one.ok_or("the request names no host"));
@@ -105,10 +103,8 @@ impl Connection {
             Ok(found) => found,
             Err(why) => return closing(plain(StatusCode::BAD_REQUEST, why)),
         };
-        if let Some(protocol) = &upgrade {
-            let headers = &mut head.headers;
-            headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
-            headers.insert(header::UPGRADE, protocol.clone());
+        if let Some(upgrade) = &upgrade {
+            upgrade.restore(&mut head.headers);
         }
         let sent = head.uri.path_and_query().cloned();
         let (body, activity) = with_read_timeout(boxed(body));
@@ -150,7 +146,7 @@ impl Connection {
         };
         let response = routed.check(response);
         match response.status() {
-            StatusCode::SWITCHING_PROTOCOLS => self.switch(response, later),
+            StatusCode::SWITCHING_PROTOCOLS => self.switch(response, upgrade),
             _ => activity.follow(response),
         }
     }
@@ -324,28 +320,13 @@ impl Connection {
 
     /// Relays an upgraded connection until either side closes, the gateway stops, or policies no
     /// longer allow it.
-    fn switch(
-        &self,
-        mut response: Response<Body>,
-        client: Option<hyper::upgrade::OnUpgrade>,
-    ) -> Response<Body> {
+    fn switch(&self, mut response: Response<Body>, upgrade: Option<Upgrade>) -> Response<Body> {
         let flow = response.extensions_mut().remove::<Admitted>();
-        let server = hyper::upgrade::on(&mut response);
-        let Some(client) = client else {
-            return plain(
-                StatusCode::BAD_GATEWAY,
-                "the pod switched protocols without an upgrade request",
-            );
+        let Some(joined) = Upgrade::switch(upgrade, &mut response) else {
+            return response;
         };
         let (close, busy, net) = (self.close.clone(), self.slot.busy(), self.net.clone());
         tokio::spawn(async move {
-            let joined = async {
-                let (client, server) = tokio::try_join!(client, server)?;
-                let (mut client, mut server) = (TokioIo::new(client), TokioIo::new(server));
-                // An error only means that one side disconnected.
-                let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
-                Ok::<_, hyper::Error>(())
-            };
             let revoked = async {
                 match flow {
                     Some(Admitted(flow)) => net.policies().revoked(&flow).await,
@@ -359,7 +340,7 @@ impl Connection {
             }
             drop(busy);
         });
-        response.map(|_| empty())
+        response
     }
 }
 
@@ -398,15 +379,4 @@ fn with_path(uri: &Uri, mut path: Vec<u8>) -> Option<Uri> {
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(path.try_into().ok()?);
     Uri::from_parts(parts).ok()
-}
-
-/// The protocol that a request asks to change to.
-fn wanted_upgrade(request: &Request<Incoming>) -> Option<HeaderValue> {
-    let asks = message::elements(request.headers(), &header::CONNECTION)
-        .any(|name| name.eq_ignore_ascii_case("upgrade"));
-    let possible = request.version() == Version::HTTP_11 && request.method() == Method::GET;
-    let protocol = request.headers().get(header::UPGRADE);
-    // HTTP/2 without TLS is not offered this way.
-    let protocol = protocol.filter(|value| !value.as_bytes().eq_ignore_ascii_case(b"h2c"));
-    protocol.filter(|_| asks && possible).cloned()
 }

@@ -90,6 +90,17 @@ impl PodIdentity {
         self.workload.as_ref()
     }
 
+    /// The name of its ReplicaSet, if a Deployment owns that.
+    pub(crate) fn replica_set(&self) -> Option<String> {
+        let [_, "Deployment", name] = self.workload()?.parts() else {
+            return None;
+        };
+        Some(format!(
+            "{name}-{}",
+            self.labels().get("pod-template-hash")?
+        ))
+    }
+
     /// Its labels.
     pub fn labels(&self) -> BTreeMap<String, String> {
         let pairs = self.labels.split(',').filter_map(|one| one.split_once('='));

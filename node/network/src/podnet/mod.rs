@@ -1,6 +1,7 @@
 //! The public interface of a node's pod network. It connects the parts, and delegates to them.
 
 mod events;
+mod http_ports;
 #[cfg(test)]
 mod link_sim;
 
@@ -21,7 +22,7 @@ use crate::policy::GatewayPorts;
 use crate::relay::Relay;
 use crate::remote::{RemoteTransport, Wire};
 use crate::routing::{Forwarder, Router};
-use crate::socket_table::{Resource, SocketPermit, Stream, TcpPort};
+use crate::socket_table::{Drain, Resource, SocketPermit, Stream, TcpPort};
 use crate::sockets::{LookupError, SocketRouter, UdpPort};
 use crate::table::{Load, PortRef, Service, ServiceTable};
 use crate::topology::{PodNetConfig, Topology};
@@ -124,6 +125,10 @@ impl PodNet {
 
     pub(crate) fn sockets(&self) -> &Arc<SocketRouter> {
         &self.sockets
+    }
+
+    pub(crate) fn relay(&self) -> &Relay {
+        &self.delivery.relay
     }
 
     pub(crate) fn host(&self) -> &Arc<Host> {
@@ -390,7 +395,10 @@ impl PodNet {
         from: Option<SocketAddr>,
         to: SocketAddr,
     ) -> io::Result<Stream> {
-        self.sockets.connect(caller, from, to).await
+        match self.connect_http_port(caller, from, to) {
+            Some(stream) => Ok(stream),
+            None => self.sockets.connect(caller, from, to).await,
+        }
     }
 
     /// Resolves a name to at least one address: first among Services, pods and host aliases as in
@@ -412,10 +420,22 @@ impl PodNet {
         self.sockets.serve_port(to, io).await;
     }
 
-    /// Waits until a pod of this node has no request in flight and nothing moves on its connections, at most this long. New
-    /// connections have gone elsewhere since its Services withdrew it. Returns at once if it has none.
+    /// Waits until a pod of this node has reached [`Drain::Replies`], at most this long. New connections have gone elsewhere
+    /// since its Services withdrew it. Returns at once if it has none.
     pub async fn quiet(&self, pod: IpAddr, at_most: Duration) {
-        self.delivery.sockets.wait_idle(pod, at_most).await;
+        self.delivery
+            .sockets
+            .wait_idle(pod, Drain::Replies, at_most)
+            .await;
+    }
+
+    /// Makes the listening sockets of a pod that ends refuse requests, which then go to other pods or are held. Waits at most
+    /// this long for the earlier ones.
+    pub async fn drain(&self, pod: IpAddr, until: Drain, at_most: Duration) {
+        if let Some(ports) = self.delivery.sockets.find(pod) {
+            ports.refuse_requests();
+        }
+        self.delivery.sockets.wait_idle(pod, until, at_most).await;
     }
 
     /// Serves the requests of another node's [`Tunnel`](tunnel::Tunnel) until its connection ends. After `shutdown`, it

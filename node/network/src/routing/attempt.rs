@@ -4,6 +4,7 @@ use crate::body::{Body, is_shed};
 use crate::error::failure_status;
 use crate::event::is_returned;
 use crate::handler::Undelivered;
+use crate::message::effective_status;
 use crate::table::{Endpoint, Fault, Location, Service};
 use crate::traffic::Observer;
 use http::Response;
@@ -43,7 +44,9 @@ impl<'a> Attempt<'a> {
 
     pub(super) fn finish(mut self, outcome: &Result<Response<Body>, Undelivered>) {
         match outcome {
-            Ok(response) if !response.status().is_server_error() => self.endpoint.health.succeed(),
+            Ok(response) if !effective_status(response).is_server_error() => {
+                self.endpoint.health.succeed()
+            }
             Ok(response) if is_returned(response) => {}
             Ok(response) if is_shed(response) => self.fail(Fault::Overload),
             Err(Undelivered::Failed(error)) if !failure_status(error).is_server_error() => {}

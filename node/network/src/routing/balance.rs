@@ -7,7 +7,7 @@ use crate::activator::ScaledRequest;
 use crate::body::Body;
 use crate::caller::SendOptions;
 use crate::error::SendError;
-use crate::extensions::{Destination, Held};
+use crate::extensions::{Destination, ForHttpPort, Held};
 use crate::handler::Undelivered;
 use crate::table::{InFlight, Location, Scope, Service, ServiceTable, Tried};
 use crate::traffic::{Observer, error_type};
@@ -66,11 +66,18 @@ impl Balancer {
             TargetPort::Index(index) => (Some(index), None),
             TargetPort::Pod(port) => (None, Some(port)),
         };
+        let is_http_port = |service: &Service, port: Option<usize>| {
+            port.is_some_and(|port| service.is_http_port(port))
+        };
+        let is_declared = is_http_port(service, port);
         let target = self.splitter.target(&self.table, service, port);
         let (service, port) = match &target {
             Some((service, port)) => (&**service, Some(*port)),
             None => (service, port),
         };
+        if is_declared || is_http_port(service, port) {
+            request.extensions_mut().insert(ForHttpPort);
+        }
         // The port of a split's target takes precedence over that of the Service that was asked for.
         if let Some(protocol) = port.and_then(|index| service.def.ports.get(index)?.protocol) {
             request.extensions_mut().insert(protocol);

@@ -26,7 +26,7 @@ use crate::netpolicy::Peer;
 use crate::outside::redirect;
 use crate::protocol::BackendProtocol;
 use crate::socket_table::{Client, Resource};
-use crate::sockets::SocketRouter;
+use crate::sockets::{Reach, SocketRouter};
 use crate::stream_client;
 use crate::table::names::{self, BROKER_ADDRESS, Resolved};
 use crate::table::{OwnRoute, PortRef, Scope, Service, ServiceTable, Use};
@@ -41,7 +41,7 @@ use http_body::Body as _;
 use rand::seq::IndexedRandom;
 use split::Splitter;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 /// How many aliases (ExternalName) are followed from one to the next.
@@ -227,6 +227,48 @@ impl Router {
         Err(SendError::NoSuchName(alias.unwrap_or_default()))
     }
 
+    /// The Service and the position of its port that a pod reaches at an address.
+    pub(crate) fn service_at(
+        &self,
+        to: SocketAddr,
+        pod: IpAddr,
+    ) -> Result<(Arc<Service>, usize, Scope), SendError> {
+        let refused = || SendError::Refused {
+            to: to.to_string(),
+            why: "no Service has this address and port".into(),
+        };
+        if let Some(service) = self.table.by_cluster_ip(to.ip()) {
+            let port = service.port_index(to.port()).ok_or_else(refused)?;
+            return Ok((service, port, Scope::Internal));
+        }
+        let published = self.table.published(to, Use::Connections);
+        let is_reserved = || self.topology.is_service(to.ip()) || to.ip() == BROKER_ADDRESS;
+        let (service, port) = published.filter(|_| !is_reserved()).ok_or_else(refused)?;
+        admit(&service, pod, to)?;
+        Ok((service, port, Scope::External))
+    }
+
+    /// Sends a request from a pod's connection to an address of a Service. The request's host has no effect on its route.
+    pub(crate) async fn send_to_address(
+        &self,
+        from: Peer,
+        to: SocketAddr,
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, SendError> {
+        let client = from.ip().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        let (service, port, scope) = self.service_at(to, client)?;
+        let mut span = self.observer.client_span(&from, &mut request);
+        sent_by(&mut request, from);
+        let outcome = self
+            .send_to_port(service, port, scope, client, request)
+            .await;
+        match &outcome {
+            Ok(response) => span.respond(response.status()),
+            Err(error) => span.fail(error_type(error)),
+        }
+        outcome
+    }
+
     /// Sends a request that came to a port of this node.
     pub(crate) async fn send_node_port(
         &self,
@@ -337,25 +379,37 @@ impl Router {
         mut request: Request<Body>,
     ) -> Result<Response<Body>, SendError> {
         let mut span = self.observer.gateway_span(client, &mut request);
-        let outcome = if request.headers().contains_key(header::UPGRADE) {
-            Box::pin(self.upgrade(service, port, scope, client, request)).await
-        } else {
-            let entry = Entry {
-                port: TargetPort::Index(port),
-                scope,
-                client,
-                is_open_route: is_open_route(&request),
-            };
-            self.balancer
-                .send(&service, entry, request, SendOptions::default())
-                .await
-        };
+        let outcome = self
+            .send_to_port(service, port, scope, client, request)
+            .await;
         span.respond(
             outcome
                 .as_ref()
                 .map_or_else(failure_status, Response::status),
         );
         outcome
+    }
+
+    async fn send_to_port(
+        &self,
+        service: Arc<Service>,
+        port: usize,
+        scope: Scope,
+        client: IpAddr,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, SendError> {
+        if request.headers().contains_key(header::UPGRADE) {
+            return Box::pin(self.upgrade(service, port, scope, client, request)).await;
+        }
+        let entry = Entry {
+            port: TargetPort::Index(port),
+            scope,
+            client,
+            is_open_route: is_open_route(&request),
+        };
+        self.balancer
+            .send(&service, entry, request, SendOptions::default())
+            .await
     }
 
     /// Sends an upgrade request, such as for WebSocket, to a Service's port. It gets its own
@@ -373,15 +427,18 @@ impl Router {
             .splitter
             .target(&self.table, &service, Some(port));
         let (service, port) = target.unwrap_or((service, port));
-        let mut client = Client::remote(SocketAddr::new(client, 0), Peer::Address(client))
-            .of_service(service.tenant());
+        let from = sender(&request);
+        let tenant = from.tenant_or(|| service.tenant());
+        // Servers tell their connections apart by the client's port.
+        let address = SocketAddr::new(client, self.delivery.sockets.any_port());
+        let mut client = Client::remote(address, from).of_service(tenant);
         client.route = request
             .extensions()
             .get()
             .map(|OwnRoute(origin)| origin.clone());
         let connected = self
             .sockets
-            .to_service(&service, port, scope, &client, false)
+            .to_service(&service, port, scope, &client, Reach::Any)
             .await;
         let (stream, load) = connected.map_err(|error| unconnected(&service, &error))?;
         let now = self

@@ -3,9 +3,11 @@
 mod accept;
 mod head_timer;
 mod timeouts;
+mod upgrade;
 
 pub(crate) use accept::{ConnectionLimit, Slot, accept};
 pub(crate) use timeouts::{TimeoutStream, with_read_timeout};
+pub(crate) use upgrade::{Switched, Upgrade};
 
 use crate::body::{Body, empty, plain};
 use crate::error::{SendError, failure_status};
@@ -71,7 +73,7 @@ pub(crate) async fn serve<S>(
         let response = Box::into_pin(Box::write(Box::new_uninit(), service.call(request)));
         async move { Ok::<_, Infallible>(ResponseBody::answer(&method, response.await?)) }
     });
-    let connection = builder.serve_connection(TokioIo::new(io), service);
+    let connection = builder.serve_connection_with_upgrades(TokioIo::new(io), service);
     tokio::pin!(connection);
     tokio::select! {
         biased;

@@ -130,7 +130,7 @@ struct ReadTimeout {
 }
 
 /// Tells a request's body that its response is making progress. Only a body of unknown length has one.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Activity(Option<Arc<AtomicBool>>);
 
 impl Activity {

@@ -3,9 +3,11 @@
 use super::budget::Budget;
 use super::stream::Stream;
 use parking_lot::Mutex;
+use std::any::Any;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -22,6 +24,8 @@ pub(crate) struct AcceptQueue {
     waiting: Mutex<Waiting>,
     /// The free backlog; set when the socket starts listening.
     room: OnceLock<Arc<Semaphore>>,
+    pub(super) is_draining: AtomicBool,
+    attachment: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 #[derive(Default)]
@@ -32,6 +36,18 @@ struct Waiting {
 }
 
 impl AcceptQueue {
+    /// Whether requests are to be refused. Count the request first, so that either it or the drain sees the other.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.is_draining.load(Ordering::SeqCst)
+    }
+
+    /// State of a higher layer, which ends with the socket. `None` if it has another type.
+    pub(crate) fn attachment<T: Any + Default + Send + Sync>(&self) -> Option<&T> {
+        self.attachment
+            .get_or_init(|| Box::<T>::default())
+            .downcast_ref()
+    }
+
     pub(super) fn listen(&self, backlog: usize) {
         let room = Semaphore::new(backlog.clamp(1, BACKLOG_MAX));
         self.room.get_or_init(|| Arc::new(room));

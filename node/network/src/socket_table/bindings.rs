@@ -20,6 +20,10 @@ impl<T> Bindings<T> {
         self.ports.values().map(Vec::len).sum()
     }
 
+    pub(super) fn sockets(&self) -> impl Iterator<Item = &T> {
+        self.ports.values().flatten().map(|(_, socket)| &**socket)
+    }
+
     pub(super) fn is_free(&self, at: SocketAddr) -> bool {
         let overlaps =
             |ip: IpAddr| ip == at.ip() || ip.is_unspecified() || at.ip().is_unspecified();

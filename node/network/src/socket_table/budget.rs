@@ -15,6 +15,12 @@ pub(crate) struct Budget {
     pub(super) moved: AtomicUsize,
     /// HTTP requests that the node has passed to the pod's listeners, and whose responses have not ended.
     pub(super) requests: AtomicUsize,
+    /// Those whose responses have not begun.
+    pub(super) awaited_responses: AtomicUsize,
+    /// Other connections whose client wrote last.
+    pub(super) unanswered: AtomicUsize,
+    /// Those that use TLS or HTTP/2.
+    pub(super) opaque: AtomicUsize,
 }
 
 impl Budget {

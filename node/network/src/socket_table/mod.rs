@@ -10,6 +10,7 @@ mod bindings;
 mod bridge;
 mod budget;
 mod client;
+mod exchange;
 mod idle;
 mod pipe;
 mod ports;
@@ -17,14 +18,16 @@ mod receive_queue;
 mod stream;
 
 pub use budget::POD_BYTES_MAX;
+pub use idle::Drain;
 pub use pipe::PIPE_BYTES_MAX;
 pub use ports::{SocketPermit, TcpPort};
 pub use stream::Stream;
 
-pub(crate) use accept_queue::refused;
+pub(crate) use accept_queue::{AcceptQueue, refused};
 pub(crate) use bindings::source;
 pub(crate) use bridge::carry;
 pub(crate) use client::Client;
+pub(crate) use idle::RequestGuard;
 pub(crate) use pipe::Pipe;
 pub(crate) use ports::{PodPorts, Resource, SocketTable};
 pub(crate) use receive_queue::ReceiveQueue;

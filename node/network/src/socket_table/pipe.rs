@@ -1,6 +1,7 @@
 //! One direction of a connection: a bounded queue of bytes between one writer and one reader.
 
 use super::budget::Budget;
+use super::exchange::{Exchange, Side};
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -40,6 +41,10 @@ struct State {
     end: Option<End>,
     /// The reader has stopped.
     unread: bool,
+    /// Those that returned data.
+    reads: u64,
+    /// With the side of the writer.
+    exchange: Option<(Arc<Exchange>, Side)>,
 }
 
 /// One direction of a connection. Its bytes are counted to one pod's budget.
@@ -54,6 +59,19 @@ impl Pipe {
             state: Mutex::default(),
             budget,
         })
+    }
+
+    pub(super) fn report_to(&self, exchange: Arc<Exchange>, writer: Side) {
+        let mut state = self.state.lock();
+        state.exchange = Some((exchange, writer));
+        if state.end.is_some() {
+            state.close_exchange();
+        }
+    }
+
+    /// The number of reads that returned data.
+    pub(crate) fn reads(&self) -> u64 {
+        self.state.lock().reads
     }
 
     /// Appends bytes without checking the limit; the writer calls [`Pipe::room`] first.
@@ -149,6 +167,7 @@ impl Pipe {
     fn end(&self, end: End) {
         let mut state = self.state.lock();
         state.end.get_or_insert(end);
+        state.close_exchange();
         let wakers = (state.reader.take(), state.writer.take());
         drop(state);
         wake(wakers.0);
@@ -198,6 +217,7 @@ impl Pipe {
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.unread = true;
+        state.close_exchange();
         state.whole = VecDeque::new();
         state.tail = BytesMut::new();
         self.budget.give_back(std::mem::take(&mut state.held));
@@ -249,7 +269,17 @@ impl State {
         }
     }
 
+    /// A client that has stopped writing may still wait.
+    fn close_exchange(&self) {
+        if let Some((exchange, Side::Server)) = &self.exchange {
+            exchange.close();
+        }
+    }
+
     fn push(&mut self, bytes: Bytes) {
+        if let Some((exchange, writer)) = &self.exchange {
+            exchange.write(*writer, &bytes);
+        }
         self.held += bytes.len();
         if bytes.len() < WHOLE_BYTES {
             self.tail.extend_from_slice(&bytes);
@@ -274,6 +304,7 @@ impl State {
             self.whole = VecDeque::new();
         }
         self.held -= bytes.len();
+        self.reads += 1;
         bytes
     }
 }

@@ -27,9 +27,17 @@ const EPHEMERAL: std::ops::Range<u16> = 32_768..61_000;
 #[derive(Default)]
 pub(crate) struct SocketTable {
     ports: RwLock<AHashMap<IpAddr, Weak<PodPorts>>>,
+    /// Counts the calls of [`Self::any_port`].
+    connections: AtomicUsize,
 }
 
 impl SocketTable {
+    /// A source port for a connection that the node opens for a client.
+    pub(crate) fn any_port(&self) -> u16 {
+        let number = self.connections.fetch_add(1, Ordering::Relaxed);
+        EPHEMERAL.start + (number % EPHEMERAL.len()) as u16
+    }
+
     /// The ports of a pod, if it has sockets.
     pub(crate) fn find(&self, pod: IpAddr) -> Option<Arc<PodPorts>> {
         self.ports.read().get(&pod)?.upgrade()
@@ -172,6 +180,12 @@ impl PodPorts {
         let space = self.space.lock();
         let sockets = self.counts[Resource::Sockets as usize].load(Ordering::Relaxed);
         sockets > space.tcp.len() + space.udp.len()
+    }
+
+    pub(crate) fn refuse_requests(&self) {
+        for listener in self.space.lock().tcp.sockets() {
+            listener.is_draining.store(true, Ordering::SeqCst);
+        }
     }
 
     /// An ephemeral port for an outgoing connection. It is not reserved.

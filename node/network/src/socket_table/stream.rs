@@ -1,6 +1,7 @@
 //! One end of a connection.
 
 use super::budget::Budget;
+use super::exchange::{Exchange, Side};
 use super::pipe::Pipe;
 use bytes::Bytes;
 use std::io;
@@ -58,6 +59,14 @@ impl Stream {
     /// Keeps `guard` until this end is dropped.
     pub(crate) fn holding(mut self, guard: impl Send + Sync + 'static) -> Self {
         self.guards.push(Box::new(guard));
+        self
+    }
+
+    /// Makes the server's pod wait for its replies to this client before it stops.
+    pub(crate) fn awaiting_replies(self, server: &Arc<Budget>) -> Self {
+        let exchange = Exchange::new(server.clone());
+        self.outward.report_to(exchange.clone(), Side::Client);
+        self.inward.report_to(exchange, Side::Server);
         self
     }
 

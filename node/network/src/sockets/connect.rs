@@ -30,6 +30,16 @@ const NODE_PORT_WAIT: Duration = Duration::from_secs(5);
 /// The longest pause between retries if the endpoints do not change.
 const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 
+/// The backends that a connection to a Service may reach.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    Any,
+    /// HTTP components give `Unsupported`.
+    Listeners,
+    /// The same, without waiting for a pod.
+    RunningListeners,
+}
+
 /// Counts a connection for load balancing and scaling until it is dropped.
 pub(crate) struct LoadGuard {
     _endpoint: InFlight,
@@ -63,7 +73,7 @@ impl SocketRouter {
             if let Some(service) = self.table.by_cluster_ip(ip) {
                 let index = service.port_index(to.port());
                 let index = index.ok_or_else(|| refused(to))?;
-                let found = self.to_service(&service, index, Scope::Internal, &client, false);
+                let found = self.to_service(&service, index, Scope::Internal, &client, Reach::Any);
                 let (stream, load) = found.await?;
                 return Ok(stream.with_peer(to).holding(load));
             }
@@ -93,7 +103,7 @@ impl SocketRouter {
                     let why = "the Service's loadBalancerSourceRanges do not include this pod";
                     return Err(io::Error::new(ErrorKind::PermissionDenied, why));
                 }
-                let found = self.to_service(&service, index, Scope::External, &client, false);
+                let found = self.to_service(&service, index, Scope::External, &client, Reach::Any);
                 let (stream, load) = found.await?;
                 return Ok(stream.with_peer(to).holding(load));
             }
@@ -145,7 +155,8 @@ impl SocketRouter {
     }
 
     /// Connects an external client to a guest that listens behind a node port. Returns `None` for
-    /// HTTP components, which get requests instead, and if nothing listens.
+    /// HTTP components and HTTP ports, which get requests instead, and if nothing listens. A Service
+    /// that is scaled to zero gets a pod if the client `needs_server`.
     ///
     /// # Errors
     /// `PermissionDenied` if policies or the Service reject the client.
@@ -153,41 +164,55 @@ impl SocketRouter {
         &self,
         at: SocketAddr,
         from: SocketAddr,
+        needs_server: impl Future<Output = bool>,
     ) -> Option<io::Result<(Stream, LoadGuard)>> {
         let (service, port) = self.table.at(at, Use::Connections)?;
         if !service.def.admits(from.ip()) {
             return Some(Err(ErrorKind::PermissionDenied.into()));
         }
-        if service.endpoints().takes_requests(port) {
+        if service.is_http_port(port) || service.endpoints().takes_requests(port) {
             return None;
         }
         let client = Client::remote(from, Peer::Address(from.ip())).of_service(service.tenant());
-        let connecting = self.to_service(&service, port, Scope::External, &client, true);
+        let connect = |reach| self.to_service(&service, port, Scope::External, &client, reach);
         let patience = match self.local.delivery.migration.is_expecting() {
             true => migration::WAIT_MAX + NODE_PORT_WAIT,
             false => NODE_PORT_WAIT,
         };
-        match timeout(patience, connecting).await.ok()? {
-            Err(error) if error.kind() != ErrorKind::PermissionDenied => None,
+        match timeout(patience, connect(Reach::RunningListeners))
+            .await
+            .ok()?
+        {
+            Err(error) if error.kind() == ErrorKind::Unsupported => return None,
+            Err(error) if error.kind() != ErrorKind::PermissionDenied => {}
+            found => return Some(found),
+        }
+        let last = service.demand()?.last_at(Some(port));
+        if last.is_some_and(|last| last.takes_requests.load(Ordering::Relaxed))
+            || !needs_server.await
+        {
+            return None;
+        }
+        match Box::pin(connect(Reach::Listeners)).await {
+            Err(error) if error.kind() == ErrorKind::Unsupported => None,
             found => Some(found),
         }
     }
 
-    /// Tries one endpoint of a Service after another until one accepts the connection. With
-    /// `listeners_only`, HTTP components give `Unsupported`, and it does not wait for a pod.
+    /// Tries one endpoint of a Service after another until one accepts the connection.
     pub(crate) async fn to_service(
         &self,
         service: &Service,
         port: usize,
         scope: Scope,
         client: &Client<'_>,
-        listeners_only: bool,
+        reach: Reach,
     ) -> io::Result<(Stream, LoadGuard)> {
         let client_ip = Some(client.from.ip());
-        let mut scaled = match listeners_only {
-            true => None,
-            false => ScaledRequest::begin(service, &self.table),
-        };
+        let (listeners_only, waits) = (reach != Reach::Any, reach != Reach::RunningListeners);
+        let mut scaled = waits
+            .then(|| ScaledRequest::begin(service, &self.table))
+            .flatten();
         let mut current: Option<Arc<Service>> = None;
         let mut tried = Tried::default();
         let mut last: Option<io::Error> = None;
@@ -242,7 +267,7 @@ impl SocketRouter {
                 Ok(stream) => {
                     let load = LoadGuard {
                         _endpoint: load,
-                        _service: scaled,
+                        _service: scaled.or_else(|| ScaledRequest::begin(service, &self.table)),
                     };
                     return Ok((stream, load));
                 }
@@ -251,7 +276,7 @@ impl SocketRouter {
                     | ErrorKind::HostUnreachable
                     | ErrorKind::TimedOut
                     | ErrorKind::ConnectionReset => {
-                        if !listeners_only {
+                        if waits {
                             deadline.get_or_insert_with(|| Instant::now() + REFUSED_WAIT);
                         }
                         tried.push(endpoint.addr);

@@ -65,7 +65,10 @@ impl LocalSockets {
         loopback: bool,
     ) -> io::Result<Stream> {
         match self.sockets.listener(to, loopback) {
-            Some((listener, ports)) => client.enter(&listener, to, &ports).await,
+            Some((listener, ports)) => {
+                let stream = client.enter(&listener, to, &ports).await?;
+                Ok(stream.awaiting_replies(&ports.budget))
+            }
             None => self.to_handler(client, to, to),
         }
     }

@@ -22,6 +22,7 @@ pub use datagrams::UdpPort;
 pub use link::{LINK_PATH, LINK_PROTOCOL};
 pub use lookup::LookupError;
 
+pub(crate) use connect::Reach;
 pub(crate) use router::SocketRouter;
 
 /// The former name of [`SocketPermit`].

@@ -8,6 +8,7 @@ use crate::body::{Body, is_shed};
 use crate::error::failure_status;
 use crate::event::{is_not_started, run_time};
 use crate::handler::Undelivered;
+use crate::message::effective_status;
 use euston_api::canary::CheckReport;
 use http::{Response, StatusCode};
 use parking_lot::{Mutex, MutexGuard};
@@ -52,7 +53,7 @@ impl Tally {
         is_canary: bool,
         response: &Response<Body>,
     ) -> Option<bool> {
-        let (is_job, status) = (class == CallClass::Job, response.status());
+        let (is_job, status) = (class == CallClass::Job, effective_status(response));
         if is_job && is_not_started(response) {
             return None;
         }

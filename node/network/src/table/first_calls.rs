@@ -24,7 +24,7 @@ pub enum CallClass {
 
 impl CallClass {
     /// Of a request with this role; `None` if the newest release need not handle it.
-    pub(super) fn of(role: Option<EventRole>) -> Option<Self> {
+    pub(crate) fn of(role: Option<EventRole>) -> Option<Self> {
         match role {
             None => Some(Self::Request),
             Some(EventRole::Subscriber | EventRole::DeadLetter) => Some(Self::Job),

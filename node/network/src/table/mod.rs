@@ -84,6 +84,8 @@ pub struct Service {
     demand: Option<Arc<Demand>>,
     /// Client sessions, if it has session affinity.
     sessions: Arc<Sessions>,
+    /// The positions of the ports on which nodes read HTTP.
+    http_ports: Box<[usize]>,
 }
 
 impl Service {
@@ -105,6 +107,11 @@ impl Service {
     /// The same for a UDP port.
     pub(crate) fn udp_port_index(&self, port: u16) -> Option<usize> {
         self.def.ports.iter().position(|p| p.port == port && p.udp)
+    }
+
+    /// Whether nodes route each request to the port at this position, whatever listens behind it.
+    pub(crate) fn is_http_port(&self, port: usize) -> bool {
+        self.http_ports.contains(&port)
     }
 
     /// Whether an address is still an endpoint of the port at this position.
@@ -390,7 +397,8 @@ impl ServiceTable {
     pub fn apply_service(&self, service: &ApiService) {
         if let Some(def) = ServiceDef::from_api(service) {
             let (namespace, name) = (def.namespace.clone(), def.name.clone());
-            self.put_service(def);
+            let http_ports = def.http_ports(service);
+            self.put_service(def, http_ports);
             let annotations = service.metadata.annotations.as_ref();
             if let Some(by) = annotations.and_then(|all| all.get(SCALED_BY))
                 && let Some(service) = self.by_name(&namespace, &name)
@@ -421,12 +429,16 @@ impl ServiceTable {
         self.endpoints_changed.notify_waiters();
     }
 
-    fn put_service(&self, def: ServiceDef) {
+    fn put_service(&self, def: ServiceDef, http_ports: Box<[usize]>) {
         let mut writer = self.writer.lock();
         let key: Key = (def.namespace.clone(), def.name.clone());
         let slot = writer.slots.entry(key.clone()).or_default();
         // Ignore changes that affect only status or metadata.
-        if slot.service.as_ref().is_some_and(|old| *old.def == def) {
+        if slot
+            .service
+            .as_ref()
+            .is_some_and(|old| *old.def == def && old.http_ports == http_ports)
+        {
             return;
         }
         let nothing = EndpointSet::default();
@@ -446,6 +458,7 @@ impl ServiceTable {
                     ))
                 }),
             def: Arc::new(def),
+            http_ports,
             set: ArcSwap::from_pointee(set),
             changed: Notify::new(),
         });

@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// The label of a slice that names its Service.
 const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
+/// On a Service, the names or numbers of the ports on which nodes read HTTP.
+const HTTP_PORTS: &str = "euston.dev/http-ports";
 /// The API's default timeout of session affinity.
 const AFFINITY_SECONDS: u64 = 10_800;
 
@@ -195,6 +197,23 @@ impl ServiceDef {
 }
 
 impl ServiceDef {
+    /// The positions of the ports that [`HTTP_PORTS`] lists.
+    pub(super) fn http_ports(&self, service: &ApiService) -> Box<[usize]> {
+        let annotations = service.metadata.annotations.as_ref();
+        let list = annotations
+            .and_then(|all| all.get(HTTP_PORTS))
+            .map_or("", String::as_str);
+        let entries = list.split(',').map(str::trim).filter(|one| !one.is_empty());
+        let is_listed = |port: &PortDef| {
+            entries
+                .clone()
+                .any(|one| *one == *port.name || one.parse() == Ok(port.port))
+        };
+        (0..self.ports.len())
+            .filter(|index| is_listed(&self.ports[*index]))
+            .collect()
+    }
+
     /// The HTTP version that the port with this number declares.
     pub(crate) fn protocol_of(&self, number: u16) -> Option<BackendProtocol> {
         let mut ports = self.ports.iter();

@@ -215,11 +215,14 @@ impl ServiceTable {
             host_ip: port.at,
             protocol: None,
         };
-        self.put_service(ServiceDef {
-            ports: ports.iter().enumerate().map(port).collect(),
-            created,
-            ..ServiceDef::bare(namespace, name)
-        });
+        self.put_service(
+            ServiceDef {
+                ports: ports.iter().enumerate().map(port).collect(),
+                created,
+                ..ServiceDef::bare(namespace, name)
+            },
+            Box::default(),
+        );
     }
 
     /// Removes a pod's host ports.

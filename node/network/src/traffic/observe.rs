@@ -6,7 +6,7 @@ use crate::error::{SendError, failure_status};
 use crate::event::is_returned;
 use crate::extensions::Sender;
 use crate::handler::{Handlers, Undelivered};
-use crate::message::ClientTls;
+use crate::message::{ClientTls, effective_status};
 use crate::netpolicy::{NetPolicies, Peer};
 use crate::table::{Service, ServiceTable};
 use euston_telemetry::{Source, Span, is_tracing};
@@ -43,7 +43,7 @@ impl Inbound<'_> {
                 self.span.respond(response.status());
             }
             Ok(response) => {
-                self.status = response.status();
+                self.status = effective_status(response);
                 self.span.respond(self.status);
                 if self.status.is_server_error()
                     && self.began.is_some()

@@ -14,7 +14,7 @@
 //! is flags, the body's length if it is known, the trailer fields if there are any, and data.
 
 use super::outcome::Failure;
-use crate::extensions::{ForStandby, Sender};
+use crate::extensions::{ForHttpPort, ForStandby, Sender};
 use crate::framing::{self, invalid};
 use crate::message::{ClientTls, RESPONSE_HEAD_BYTES_MAX};
 use crate::netpolicy::Peer;
@@ -56,6 +56,8 @@ const H2C: u8 = 4;
 const FROM_ADDRESS: u8 = 8;
 const FROM_POD: u8 = 16;
 const FOR_STANDBY: u8 = 32;
+/// Releases before 0.4.0 ignore it.
+const FOR_HTTP_PORT: u8 = 64;
 
 // Flags of content.
 const COMPLETE: u8 = 1;
@@ -114,6 +116,10 @@ pub(super) fn request(to: SocketAddr, head: &request::Parts, content: &Content) 
     let standby = head.extensions.get::<ForStandby>();
     let flags = flag(TLS, head.extensions.get::<ClientTls>().is_some())
         | flag(FOR_STANDBY, standby.is_some())
+        | flag(
+            FOR_HTTP_PORT,
+            head.extensions.get::<ForHttpPort>().is_some(),
+        )
         | match head.extensions.get() {
             Some(BackendProtocol::Http1) => HTTP1,
             Some(BackendProtocol::H2c) => H2C,
@@ -304,6 +310,9 @@ impl Decoder {
         if flags & FOR_STANDBY != 0 {
             let mut name = || payload.parse(|text| Some(str::from_utf8(text).ok()?.into()));
             head.extensions.insert(ForStandby((name()?, name()?)));
+        }
+        if flags & FOR_HTTP_PORT != 0 {
+            head.extensions.insert(ForHttpPort);
         }
         if flags & TLS != 0 {
             head.extensions.insert(ClientTls);

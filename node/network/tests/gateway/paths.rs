@@ -28,6 +28,8 @@ enum Entry {
     /// With `:scheme` `https`, as from a load balancer that terminates TLS.
     NodePortHttp2,
     Guest,
+    SocketHttp1,
+    SocketHttp2,
 }
 
 /// The request line, the fields, and lines that the transcript must have; with `!` before it, the start of one that it
@@ -141,7 +143,10 @@ async fn cluster(kind: Server, location: Location, address: IpAddr) -> Cluster {
     }
 }
 
-async fn over_http1(io: TcpStream, mut request: Request<Body>) -> Result<Response<Body>, String> {
+async fn over_http1(
+    io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    mut request: Request<Body>,
+) -> Result<Response<Body>, String> {
     *request.uri_mut() = request.uri().path_and_query().unwrap().clone().into();
     request
         .headers_mut()
@@ -175,7 +180,20 @@ async fn over_http2(
 impl Cluster {
     async fn send(&self, entry: Entry, request: Request<Body>) -> Result<Response<Body>, String> {
         let connect = async |port| TcpStream::connect((self.address, port)).await.unwrap();
+        let caller = Caller {
+            namespace: "shop".into(),
+            ip: [10, 128, 0, 9].into(),
+            hosts: [].into(),
+        };
+        let socket = async || {
+            self.net
+                .connect(&caller, None, ([10, 96, 0, 7], 80).into())
+                .await
+                .unwrap()
+        };
         match entry {
+            Entry::SocketHttp1 => over_http1(socket().await, request).await,
+            Entry::SocketHttp2 => over_http2(socket().await, request).await,
             Entry::IngressHttp1 => {
                 over_http1(connect(self.gateway.http().unwrap()).await, request).await
             }
@@ -191,11 +209,6 @@ impl Cluster {
             Entry::NodePortHttp1 => over_http1(connect(NODE_PORT).await, request).await,
             Entry::NodePortHttp2 => over_http2(connect(NODE_PORT).await, request).await,
             Entry::Guest => {
-                let caller = Caller {
-                    namespace: "shop".into(),
-                    ip: [10, 128, 0, 9].into(),
-                    hosts: [].into(),
-                };
                 let response = self
                     .net
                     .send(&caller, request, SendOptions::default())
@@ -261,6 +274,8 @@ async fn http_is_the_same_on_every_path() {
         Server::H2c,
         Server::H2cByServicePort,
         Server::H2cByContainerPort,
+        Server::Http1Port,
+        Server::H2cPort,
     ];
     let locations = [
         Location::SameNode,
@@ -280,8 +295,11 @@ async fn http_is_the_same_on_every_path() {
         let cluster = cluster(kind, location, [127, 19, 6, number].into()).await;
         let mut entries = vec![Entry::IngressHttp1, Entry::IngressTlsHttp2, Entry::Guest];
         // To other backends, a node port forwards the connection unchanged.
-        if kind == Server::Component {
+        if kind == Server::Component || kind.has_http_port() {
             entries.extend([Entry::NodePortHttp1, Entry::NodePortHttp2]);
+        }
+        if kind.has_http_port() {
+            entries.extend([Entry::SocketHttp1, Entry::SocketHttp2]);
         }
         for (entry, case) in entries
             .iter()
@@ -301,6 +319,13 @@ async fn http_is_the_same_on_every_path() {
             let exchange =
                 tokio::time::timeout(Duration::from_secs(60), cluster.transcript(entry, case));
             let faults = match exchange.await.unwrap() {
+                Ok(text)
+                    if kind.has_http_port()
+                        && location != Location::OlderNode
+                        && text.contains("> connection: close") =>
+                {
+                    vec!["the connection is not reused".to_owned()]
+                }
                 Ok(text) if entry == Entry::Guest => {
                     faults(&text.replacen("HTTP/2.0", "HTTP/1.1", 1), expect, &origin)
                 }

@@ -43,6 +43,16 @@ pub enum Server {
     H2cByServicePort,
     /// The same, declared by the name of the container's port.
     H2cByContainerPort,
+    /// As `Http1`, behind an HTTP port.
+    Http1Port,
+    /// As `H2c`, behind an HTTP port.
+    H2cPort,
+}
+
+impl Server {
+    pub fn has_http_port(self) -> bool {
+        matches!(self, Self::Http1Port | Self::H2cPort)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -135,7 +145,7 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, kind: S
     });
     let io = TokioIo::new(io);
     let _ = match kind {
-        Server::Http1 => {
+        Server::Http1 | Server::Http1Port => {
             server::conn::http1::Builder::new()
                 .serve_connection(io, service)
                 .await
@@ -268,9 +278,12 @@ pub async fn start(kind: Server, location: Location, node_port: Option<u16>) -> 
     } else {
         "web"
     };
-    let protocol = (kind == Server::H2c).then_some("kubernetes.io/h2c");
+    let protocol = matches!(kind, Server::H2c | Server::H2cPort).then_some("kubernetes.io/h2c");
+    let annotations = kind
+        .has_http_port()
+        .then(|| json!({"euston.dev/http-ports": name}));
     let service = json!({
-        "metadata": {"namespace": "shop", "name": "web"},
+        "metadata": {"namespace": "shop", "name": "web", "annotations": annotations},
         "spec": {"type": "NodePort", "clusterIP": "10.96.0.7",
             "ports": [{"name": name, "port": 80, "nodePort": node_port, "appProtocol": protocol}]},
     });

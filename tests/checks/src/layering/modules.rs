@@ -307,7 +307,7 @@ fn the_pod_network_imports_only_lower_layers() {
             &["sockets", "tunnel"],
             &["broker"],
             &["delivery", "egress"],
-            &["activator", "identify", "traffic"],
+            &["activator", "http_port", "identify", "traffic"],
             &["outside", "server", "stream_client"],
             &["table", "extensions"],
             &["standby", "remote", "event"],

@@ -3,6 +3,8 @@
 // A test crate: the exemption of tests in clippy.toml does not reach its helpers.
 #![allow(clippy::unwrap_used)]
 
+mod servers;
+
 use async_trait::async_trait;
 use euston_network::netpolicy::PodIdentity;
 use euston_network::sockets::{LookupError, PIPE_BYTES_MAX, Stream, TcpPort, UdpPort, Wire};

@@ -1,18 +1,15 @@
 //! Node ports: one TCP or UDP listener on the node's own address for each node port of any Service.
 //!
 //! Listeners follow the service table. Requests to HTTP components are balanced individually, so
-//! removing an endpoint loses no connection and no request. Guests that listen on sockets get the
-//! connection itself.
+//! removing an endpoint loses no connection and no request. So are those to a Service's HTTP ports.
+//! Other guests that listen on sockets get the connection itself.
 
-use crate::body::{Body, holding, plain};
-use crate::identify;
+mod connection;
+
+use crate::body::{Body, plain};
 use crate::listeners::SocketKey;
-use crate::message::normalize_response;
 use crate::podnet::PodNet;
-use crate::server::{
-    self, ConnectionLimit, Slot, TimeoutStream, closing, failure, with_read_timeout,
-};
-use crate::socket_table::carry;
+use crate::server::{self, ConnectionLimit, TimeoutStream};
 use crate::table::{Service, Use};
 use crate::workload::Workload;
 use ahash::{AHashMap, AHashSet};
@@ -78,12 +75,13 @@ pub struct NodePorts {
 
 impl NodePorts {
     /// Starts following the service table of `net`. Events are dropped if the channel is full, so
-    /// that they never block the listeners.
+    /// that they never block the listeners. The calling runtime also gets the connections of HTTP ports.
     pub fn start(
         config: NodePortsConfig,
         net: Arc<PodNet>,
         events: mpsc::Sender<NodePortEvent>,
     ) -> Self {
+        net.relay().set_guests(tokio::runtime::Handle::current());
         net.table().set_own(&config.addresses, &config.not);
         net.gateway_ports().open(&config.not);
         let (shutdown, connections) = (CancellationToken::new(), TaskTracker::new());
@@ -324,7 +322,7 @@ async fn accept_loop(
             let serving = async move {
                 match port.purpose {
                     Use::Health => serve_health(stream, port.at, port.net, close).await,
-                    _ => serve(stream, peer, port.at, port.net, close, slot).await,
+                    _ => connection::serve(stream, peer, port, close, slot).await,
                 }
             };
             connections.spawn(Abortable::new(serving, evicted));
@@ -334,73 +332,6 @@ async fn accept_loop(
         () = port.net.listeners().serve(accept) => {}
         () = close.cancelled() => {}
     }
-}
-
-async fn serve(
-    stream: TcpStream,
-    peer: SocketAddr,
-    at: SocketAddr,
-    net: Arc<PodNet>,
-    close: CancellationToken,
-    slot: Arc<Slot>,
-) {
-    // Responses are written whole; waiting to coalesce them only adds latency.
-    let _ = stream.set_nodelay(true);
-    let client = peer.ip().to_canonical();
-    let from = SocketAddr::new(client, peer.port());
-    // Only the guest knows when a connection of its own protocol is idle.
-    let busy = slot.busy();
-    if let Some(guest) = net.sockets().connect_node_port(at, from).await {
-        // Close denied connections without a response: the protocol is unknown.
-        let Ok((guest, _load)) = guest else {
-            return;
-        };
-        let carried = carry(guest, stream);
-        tokio::pin!(carried);
-        tokio::select! {
-            () = carried.as_mut() => return,
-            () = close.cancelled() => {}
-        }
-        // The connection is closed after the drain timeout.
-        let _ = tokio::time::timeout(DRAIN_MAX, carried).await;
-        return;
-    }
-    drop(busy);
-    let Ok(forwarded_for) = HeaderValue::try_from(client.to_string()) else {
-        return;
-    };
-    // Requests update only this reference count, which no other connection shares.
-    let connection = Arc::new((net, forwarded_for));
-    let service = service_fn(move |request: Request<Incoming>| {
-        let (connection, busy) = (connection.clone(), slot.busy());
-        async move {
-            let (net, forwarded_for) = &*connection;
-            let service = || Some(net.table().at(at, Use::Connections)?.0);
-            if let Some(response) = identify::respond(&request, service) {
-                return Ok(closing(response));
-            }
-            // As at the gateway, close the connection after a chunked request, against request
-            // smuggling.
-            let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
-            let version = request.version();
-            let response = match server::read_request(request, at.port(), Some(forwarded_for)) {
-                Ok(request) => {
-                    let (head, body) = request.into_parts();
-                    let (body, activity) = with_read_timeout(body);
-                    let request = Request::from_parts(head, body);
-                    match net.send_node_port(at, client, request).await {
-                        Ok(response) => activity.follow(normalize_response(response)),
-                        Err(error) => failure(&error),
-                    }
-                }
-                Err(response) => response,
-            };
-            let response = response.map(|body| holding(body, busy));
-            let is_last = chunked || server::is_last(net.listeners(), version, &response);
-            Ok::<_, Infallible>(if is_last { closing(response) } else { response })
-        }
-    });
-    server::serve(TimeoutStream::new(stream), service, false, close, DRAIN_MAX).await;
 }
 
 /// Serves the health check that tells load balancers whether to send a Service's traffic to this
