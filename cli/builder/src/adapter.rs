@@ -75,27 +75,31 @@ pub(crate) fn install(project: &Path, adapter: Adapter) -> anyhow::Result<()> {
     write().with_context(|| format!("cannot write the adapter to {}", root.display()))
 }
 
-/// The command that builds `entry`, in the project's directory. `variables` are the names that the deployment sets.
+/// The commands that build `entry`, in the project's directory. `variables` are the names that the deployment sets.
 ///
 /// # Errors
 /// If there is no directory for the toolchains.
-pub(crate) fn command(
+pub(crate) fn commands(
     adapter: Adapter,
     entry: &str,
     variables: &[String],
-) -> anyhow::Result<Command> {
-    let EmbeddedAdapter {
-        program, script, ..
-    } = embedded(adapter)?;
+) -> anyhow::Result<Vec<Command>> {
     let cache = crate::cache::directory();
     let cache = cache.context("the build needs a cache; set HOME or EUSTON_CACHE")?;
-    let mut command = Command::new(program);
-    command
-        .arg(Path::new(DIRECTORY).join(adapter.name()).join(script))
-        .arg(entry)
-        .env("EUSTON_CACHE", cache)
-        .env("EUSTON_VARIABLES", variables.join(","));
-    Ok(command)
+    let lines = embedded(adapter)?.commands.iter();
+    let mut commands = Vec::new();
+    for (program, args) in lines.filter_map(|words| words.split_first()) {
+        let mut command = Command::new(program);
+        command
+            .args(args)
+            .env("EUSTON_CACHE", &cache)
+            .env("EUSTON_VARIABLES", variables.join(","));
+        commands.push(command);
+    }
+    if let Some(last) = commands.last_mut() {
+        last.arg(entry);
+    }
+    Ok(commands)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! What the module of a language reports.
 
 use crate::tree::find;
-use euston_project::Adapter;
+use euston_project::{Adapter, Protocol};
 
 pub(crate) const NO_WEBSOCKETS: &str =
     "applications cannot accept WebSocket connections; use server-sent events";
@@ -26,6 +26,10 @@ pub(crate) enum Build {
         entry: String,
         /// A shell command.
         before: Option<String>,
+        /// On which the code listens, if that is known.
+        port: Option<u16>,
+        /// `None` unless the code listens on a socket.
+        protocol: Option<Protocol>,
     },
     Command {
         command: String,

@@ -16,16 +16,22 @@ pub struct Language {
     /// Finds the tools that a build lacks.
     pub missing_tools: fn() -> BoxFuture<'static, Vec<Missing>>,
     pub(crate) detect: fn(&Tree) -> Option<Handler>,
-    /// Relative paths and contents.
+    /// Relative paths and contents. Empty if it has no template.
     pub(crate) template: &'static [(&'static str, &'static str)],
     pub(crate) adapter: Option<EmbeddedAdapter>,
 }
 
+impl Language {
+    /// Whether `euston new` offers it.
+    pub fn has_template(&self) -> bool {
+        !self.template.is_empty()
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct EmbeddedAdapter {
-    /// Runs `script`.
-    pub(crate) program: &'static str,
-    pub(crate) script: &'static str,
+    /// Programs with their arguments, which run in the project's directory. The last one also gets the entry.
+    pub(crate) commands: &'static [&'static [&'static str]],
     /// Relative paths and contents. build.rs lists them.
     pub(crate) files: &'static [(&'static str, &'static [u8])],
 }

@@ -5,6 +5,7 @@
 
 pub mod adapter;
 pub mod cache;
+mod docker;
 mod handler;
 pub mod init;
 pub mod language;

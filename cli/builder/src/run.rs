@@ -10,8 +10,9 @@ use euston_project::Adapter;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 
-use crate::adapter;
 use crate::project::{FILE, Project};
+use crate::toolchain::Missing;
+use crate::{adapter, languages};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The exit code of a shell that cannot find a program.
@@ -97,10 +98,22 @@ impl Build {
         if let Some(build) = &self.adapter {
             eprintln!("Building: {}", build.entry);
             adapter::install(&build.directory, build.adapter)?;
-            let command = adapter::command(build.adapter, &build.entry, &build.variables)?;
-            run(&build.directory, command).await?;
+            for command in adapter::commands(build.adapter, &build.entry, &build.variables)? {
+                if let Err(error) = run(&build.directory, command).await {
+                    print_missing_tools(build.adapter).await;
+                    return Err(error);
+                }
+            }
         }
         Ok(())
+    }
+}
+
+async fn print_missing_tools(adapter: Adapter) {
+    if let Some(language) = languages::named(adapter.name()) {
+        for Missing { tool, install } in (language.missing_tools)().await {
+            eprintln!("hint: the build needs {tool}. Install it with\n\n  {install}\n");
+        }
     }
 }
 

@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn every_project_has_its_name_and_the_latest_edition() {
-        for language in languages::ALL {
+        for language in languages::ALL.iter().filter(|one| one.has_template()) {
             let (template, files) = (language.name, files(language, "shop"));
             let found = files.iter().find(|(path, _)| *path == project::FILE);
             let (_, text) = found.unwrap();

@@ -23,6 +23,7 @@ const SKIPPED: &[&str] = &[
     "vendor",
     "test",
     "tests",
+    "testdata",
     "__tests__",
     "e2e",
 ];
@@ -33,6 +34,8 @@ const READ: &[&str] = &[
     "py",
     "php",
     "rs",
+    "go",
+    "go.mod",
     "js",
     "mjs",
     "cjs",
@@ -46,7 +49,6 @@ const READ: &[&str] = &[
     "wrangler.json",
     "wrangler.jsonc",
     "Procfile",
-    "Dockerfile",
     "Pipfile",
 ];
 
@@ -78,7 +80,9 @@ impl Tree {
                         || location.join("pyvenv.cfg").exists();
                     queue.extend((!is_skipped).then_some(path));
                 } else if location.is_file() {
-                    let is_read = READ.contains(&extension(&name)) || READ.contains(&name.as_str());
+                    let is_read = READ.contains(&extension(&name))
+                        || READ.contains(&name.as_str())
+                        || is_dockerfile(&name);
                     let text = (is_read && bytes < BYTES_MAX)
                         .then(|| text_file::read_up_to(&location, FILE_BYTES_MAX));
                     let text = text.and_then(Result::ok).unwrap_or_default();
@@ -98,6 +102,16 @@ impl Tree {
         self.0.get(path).map_or("", String::as_str)
     }
 
+    /// The paths of the files in a directory, at any depth.
+    pub(crate) fn below(&self, directory: &str) -> impl Iterator<Item = &str> {
+        let prefix = format!("{directory}/").trim_start_matches('/').to_owned();
+        let paths = self
+            .0
+            .range(prefix.clone()..)
+            .map(|(path, _)| path.as_str());
+        paths.take_while(move |path| path.starts_with(&prefix))
+    }
+
     /// The paths and texts of the files whose name matches, those nearest to the top first.
     pub(crate) fn named(&self, matches: impl Fn(&str) -> bool) -> Vec<(&str, &str)> {
         let files = self.0.iter().filter(|(path, _)| matches(file_name(path)));
@@ -109,7 +123,9 @@ impl Tree {
     /// As [`Self::named`], for the code that a server runs.
     pub(crate) fn sources(&self, extensions: &[&str]) -> Vec<(&str, &str)> {
         let mut files = self.named(|name| {
-            let is_test = name.starts_with("test_") || matches!(name, "tests.py" | "conftest.py");
+            let is_test = name.starts_with("test_")
+                || name.ends_with("_test.go")
+                || matches!(name, "tests.py" | "conftest.py");
             let is_other = [".test.", ".spec.", ".config.", ".min.", ".d."]
                 .iter()
                 .any(|part| name.contains(part));
@@ -128,6 +144,12 @@ pub(crate) fn find(files: &[(&str, &str)], parts: &[&str]) -> Option<String> {
             .position(|line| !is_comment(line) && parts.iter().any(|part| line.contains(part)))?;
         Some(format!("{path}:{}", index + 1))
     })
+}
+
+/// Also true of `Dockerfile.prod` and `api.dockerfile`.
+pub(crate) fn is_dockerfile(name: &str) -> bool {
+    let is_mark = |part| matches!(part, "Dockerfile" | "dockerfile" | "Containerfile");
+    name.split('.').any(is_mark) && !matches!(extension(name), "dockerignore" | "go" | "rs" | "md")
 }
 
 pub(crate) fn is_comment(line: &str) -> bool {

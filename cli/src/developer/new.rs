@@ -20,7 +20,7 @@ pub(crate) struct NewArgs {
 }
 
 fn language() -> impl TypedValueParser<Value = &'static Language> {
-    let all = languages::ALL.iter();
+    let all = languages::ALL.iter().filter(|one| one.has_template());
     PossibleValuesParser::new(all.map(|one| PossibleValue::new(one.name).help(one.summary)))
         .try_map(|name| languages::named(&name).ok_or("there is no such template"))
 }

@@ -1,9 +1,10 @@
 //! Writes the `euston.toml` of an existing project.
 //!
 //! `tree` reads the project's files. The other steps have no I/O: each language finds its handler, `site` finds static files,
-//! and `plan` combines them.
+//! `service` reads the Dockerfile, and `plan` combines them.
 
 mod plan;
+mod service;
 #[cfg(test)]
 mod tests;
 

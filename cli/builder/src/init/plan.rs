@@ -5,13 +5,12 @@ use euston_project::{Edition, SpinManifest};
 use euston_spin::MANIFEST_FILE;
 use serde_json::json;
 
+use super::service::Service;
 use crate::handler::{Build, Handler};
 use crate::languages;
 use crate::project::{FILE, workload_name};
 use crate::site::{self, Site};
 use crate::tree::{Tree, depth, extension};
-
-const GO: &str = "Go's net/http server cannot run, because a Go module has no sockets. Use Spin's Go SDK, with a spin.toml";
 
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -32,26 +31,34 @@ impl Plan {
         }
         let found = languages::ALL.iter().filter_map(|one| (one.detect)(tree));
         let mut handlers = Vec::from_iter(found);
-        handlers.sort_by_key(|handler| depth(&handler.path));
-        let (handler, site) = (handlers.first(), site::find(tree, handlers.first())?);
-        let go = tree
-            .named(|name| name == "go.mod")
-            .first()
-            .map(|(path, _)| format!("{path}: {GO}"));
-        if handler.is_none() && site.is_none() {
-            bail!(go.unwrap_or(format!(
-                "found no ASGI or WSGI application, no Hono, Express or `export default {{ fetch }}`, no axum, no index.html and no {MANIFEST_FILE}. \
-                 Write {FILE} by hand, or start with `euston new`"
-            )));
+        handlers.sort_by_key(|handler| (is_worker(handler), depth(&handler.path)));
+        // A program in a subdirectory of a site is one of its tools.
+        let is_module = tree.has("go.mod") || tree.has("Cargo.toml");
+        if !is_module && handlers.iter().all(is_worker) && site::find(tree, None)?.is_some() {
+            handlers.clear();
         }
+        let handler = handlers.first();
+        let service = handler.and_then(|handler| service(tree, handler));
+        let site = match service {
+            Some(_) => None,
+            None => site::find(tree, handler)?,
+        };
+        if handler.is_none() && site.is_none() {
+            bail!(
+                "found no Go or tokio program, no ASGI or WSGI application, no Hono, Express or `export default {{ fetch }}`, no axum, no index.html and no {MANIFEST_FILE}. \
+                 Write {FILE} by hand, or start with `euston new`"
+            );
+        }
+        let service = service.unwrap_or_default();
         let mut plan = Self {
             kinds: Vec::new(),
-            text: render(&name(directory_name), handler, site.as_ref()),
-            warnings: Vec::from_iter(go),
+            text: render(&name(directory_name), handler, &service, site.as_ref()),
+            warnings: Vec::new(),
         };
         if let Some(handler) = handler {
             plan.kinds.push(handler.kind);
             plan.warnings.extend(handler.warnings.clone());
+            plan.warnings.extend(service.warnings);
             plan.warnings.extend(data_warnings(tree));
         }
         plan.warnings.extend(handlers.iter().skip(1).map(|Handler { kind, path, .. }| {
@@ -63,6 +70,31 @@ impl Plan {
         }
         Ok(plan)
     }
+}
+
+fn is_worker(handler: &Handler) -> bool {
+    matches!(handler.build, Build::Adapter { adapter, protocol: None, .. } if adapter.builds_command())
+}
+
+/// `None` unless the code has its own `main`. Such a program also serves its own files.
+fn service(tree: &Tree, handler: &Handler) -> Option<Service> {
+    let Build::Adapter {
+        adapter,
+        port,
+        protocol,
+        ..
+    } = handler.build
+    else {
+        return None;
+    };
+    let new = || Service::new(tree, &handler.path, port, protocol);
+    let mut service = adapter.builds_command().then(new)?;
+    if let Ok(Some(Site { directory, .. })) = site::find(tree, Some(handler))
+        && service.tables.is_empty()
+    {
+        service.warnings.push(format!("{directory}: it is not built or deployed; unless the program embeds it, list it under [files]"));
+    }
+    Some(service)
 }
 
 fn name(original: &str) -> String {
@@ -77,7 +109,7 @@ fn spin(tree: &Tree, directory_name: &str) -> anyhow::Result<Plan> {
     Ok(Plan {
         kinds: vec!["Spin"],
         // It may have been deployed without this file, so it gets no `bucket-scope`.
-        text: render(&name, None, None),
+        text: render(&name, None, &Service::default(), None),
         warnings: Vec::from_iter(env_file_warning(tree)),
     })
 }
@@ -112,16 +144,17 @@ fn data_warnings(tree: &Tree) -> Vec<String> {
 }
 
 /// JSON's strings are valid in TOML.
-fn render(name: &str, handler: Option<&Handler>, site: Option<&Site>) -> String {
+fn render(name: &str, handler: Option<&Handler>, service: &Service, site: Option<&Site>) -> String {
     let line = |key: &str, value: &str| format!("{key} = {}\n", json!(value));
     let edition = format!("edition = {}\n", Edition::LATEST.number());
-    let (mut text, mut build) = (edition + &line("name", name), String::new());
+    let (mut text, mut build) = (edition + &line("name", name) + &service.keys, String::new());
     let mut commands = Vec::new();
     match handler.map(|handler| &handler.build) {
         Some(Build::Adapter {
             adapter,
             entry,
             before,
+            ..
         }) => {
             build = line("adapter", adapter.name()) + &line("entry", entry);
             commands.extend(before.as_deref());
@@ -139,6 +172,7 @@ fn render(name: &str, handler: Option<&Handler>, site: Option<&Site>) -> String 
     if !build.is_empty() {
         text += &format!("\n[build]\n{build}");
     }
+    text += &service.tables;
     if let Some(site) = site {
         text += &format!("\n[static]\n{}", line("directory", &site.directory));
         text += if site.is_single_page {

@@ -266,7 +266,7 @@ fn what_cannot_work_is_named_with_its_place() {
 #[test]
 fn a_project_of_another_kind_is_an_error() {
     for (file, expected) in [
-        (("go.mod", ""), "Spin's Go SDK"),
+        (("go.mod", ""), "found no Go"),
         (("cli.py", "app = typer.Typer()"), "found no"),
         (
             ("a.js", "export default {\n  load() {\n    fetch('/a')"),

@@ -173,6 +173,8 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
         build: Build::Adapter {
             adapter: Adapter::Python,
             before: None,
+            port: None,
+            protocol: None,
             entry: format!("{path}:{attribute}"),
         },
         warnings,

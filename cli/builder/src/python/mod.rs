@@ -19,8 +19,7 @@ pub(crate) const LANGUAGE: Language = Language {
         "euston.toml"
     ),
     adapter: Some(EmbeddedAdapter {
-        program: "python3",
-        script: "build.py",
+        commands: &[&["python3", ".euston/python/build.py"]],
         files: include!(concat!(env!("OUT_DIR"), "/python.rs")),
     }),
 };

@@ -177,6 +177,8 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
                 .filter(|package| !package.directory.is_empty())
                 .map(|package| package.command(tree, None)),
             entry: path.to_owned(),
+            port: None,
+            protocol: None,
         },
         warnings,
     })

@@ -19,8 +19,7 @@ pub(crate) const LANGUAGE: Language = Language {
         "euston.toml"
     ),
     adapter: Some(EmbeddedAdapter {
-        program: "node",
-        script: "build.mjs",
+        commands: &[&["node", ".euston/typescript/build.mjs"]],
         files: include!(concat!(env!("OUT_DIR"), "/typescript.rs")),
     }),
 };

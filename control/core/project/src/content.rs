@@ -13,6 +13,10 @@ pub enum Adapter {
     Python,
     /// A `fetch` handler or a Node.js server, also in JavaScript.
     Typescript,
+    /// A main package of a Go module.
+    Go,
+    /// A Rust binary that runs on tokio.
+    Tokio,
 }
 
 impl Adapter {
@@ -21,13 +25,21 @@ impl Adapter {
         match self {
             Self::Python => "python",
             Self::Typescript => "typescript",
+            Self::Go => "go",
+            Self::Tokio => "tokio",
         }
     }
 
+    /// Whether it builds a program with its own `main`, and not a handler.
+    pub fn builds_command(self) -> bool {
+        matches!(self, Self::Go | Self::Tokio)
+    }
+
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let mut all = [Self::Python, Self::Typescript].into_iter();
-        all.find(|adapter| adapter.name() == text)
-            .ok_or_else(|| "expected python or typescript (also for JavaScript)".to_owned())
+        let mut all = [Self::Python, Self::Typescript, Self::Go, Self::Tokio].into_iter();
+        all.find(|adapter| adapter.name() == text).ok_or_else(|| {
+            "expected go, tokio, python or typescript (also for JavaScript)".to_owned()
+        })
     }
 }
 
@@ -97,8 +109,12 @@ mod tests {
             ("static.fallback = 'a'", "requires `directory`"),
             ("static.directry = 'a'", "did you mean `directory`?"),
             ("static = {directory = 'a', fallback = '../b'}", "a file of"),
-            ("build.adapter = 'go'", "python or typescript"),
+            ("build.adapter = 'java'", "python or typescript"),
             ("build.adapter = 'python'", "requires `entry`"),
+            ("protocol = 'https'", "http, grpc or tcp"),
+            ("image.working-dir = 'app'", "absolute"),
+            ("image.cmd = ['--quiet']", "the program's path"),
+            ("image.entrypoint = ['/bin/sh', '-c']", "no shell"),
             ("build.entry = 'a.py'", "requires `adapter`"),
             (
                 "source = 'a.wasm'\nbuild = {adapter = 'python', entry = 'a.py'}",

@@ -3,6 +3,7 @@
 use euston_spin::BucketScope;
 
 use crate::content::Adapter;
+use crate::protocol::Protocol;
 use crate::reader::{Invalid, Reader};
 
 const KEY: &str = "edition";
@@ -69,6 +70,10 @@ pub struct Defaults {
     pub sandbox_requests: Option<u64>,
     /// For an application that is not deployed yet.
     pub bucket_scope: Option<BucketScope>,
+    /// For a command that the adapter builds, if it has a port.
+    pub protocol: Option<Protocol>,
+    /// For a command that the adapter builds, if it has none.
+    pub worker: bool,
 }
 
 impl Defaults {
@@ -79,11 +84,15 @@ impl Defaults {
     ) -> Result<Self, Invalid> {
         let mut selects = |key| Ok::<_, Invalid>(edition >= Edition::Second && !keys.has(key)?);
         // Starting an interpreter's sandbox costs as much as many requests.
-        let requests = adapter.map(|adapter| match adapter {
-            Adapter::Python => 10_000,
-            Adapter::Typescript => 1000,
+        let requests = adapter.and_then(|adapter| match adapter {
+            Adapter::Python => Some(10_000),
+            Adapter::Typescript => Some(1000),
+            Adapter::Go | Adapter::Tokio => None,
         });
+        let is_command = adapter.is_some_and(Adapter::builds_command);
         Ok(Self {
+            protocol: (selects("protocol")? && is_command).then_some(Protocol::Http),
+            worker: selects("worker")? && is_command,
             rollout_check: selects("rollout-check")?,
             protect_event_paths: selects("protect-event-paths")?,
             https_only: selects("gateway.https-only")?,
@@ -110,6 +119,7 @@ mod tests {
             https_only: true,
             sandbox_requests: Some(10_000),
             bucket_scope: Some(BucketScope::Application),
+            ..Defaults::default()
         };
         assert_eq!(defaults("edition = 2"), all);
         let explicit = "edition = 2\nrollout-check = false\nprotect-event-paths = false\n\

@@ -2,6 +2,7 @@
 
 use fuzz_support::Target;
 
+use crate::dockerfile::{Dockerfile, Entry, words};
 use crate::env_file::{self, EnvFile, Outside};
 use crate::migrations::{Script, hazards, select};
 use crate::{Settings, SpinManifest};
@@ -11,6 +12,7 @@ pub const TARGETS: &[Target] = &[
     ("project_file", project_file),
     ("migration", migration),
     ("env_file", env_file),
+    ("dockerfile", dockerfile),
 ];
 
 /// Parses the input as `euston.toml` and as `spin.toml`.
@@ -78,6 +80,32 @@ pub fn env_file(data: &[u8]) {
     }
 }
 
+/// Parses the input as a Dockerfile.
+///
+/// # Panics
+/// If a warning names a line that does not exist, a value exceeds the limit, or a path leaves the context or the image.
+pub fn dockerfile(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let entry = |path: &str| [Entry::Directory, Entry::File].get(path.len() % 3).copied();
+    let file = Dockerfile::parse(&text, &entry).unwrap_or_default();
+    let lines = 1..=text.split('\n').count();
+    assert!(file.warnings.iter().all(|(line, _)| lines.contains(line)));
+    assert!(
+        file.config
+            .env
+            .values()
+            .all(|value| value.len() <= words::VALUE_BYTES_MAX)
+    );
+    for copied in file.files {
+        assert!(!copied.source.starts_with('/') && copied.destination.starts_with('/'));
+        assert!(
+            (copied.source + &copied.destination)
+                .split('/')
+                .all(|name| name != "..")
+        );
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::path::Path;
@@ -98,6 +126,7 @@ mod tests {
         let seeds = [
             &seeds[..],
             &[("migration", sql.to_vec()), ("env_file", env.to_vec())],
+            &[("dockerfile", crate::dockerfile::tests::TWO_STAGES.into())],
         ]
         .concat();
         fuzz_support::replay(&corpus, TARGETS, &seeds);

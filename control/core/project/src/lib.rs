@@ -1,13 +1,16 @@
 //! The format of `euston.toml`; see docs/reference/euston-toml.md. No I/O.
 //!
-//! - `settings`, `file`, `content` and `events` list the keys, and `reader` reads them with their line numbers.
+//! - `settings`, `file`, `content`, `image` and `events` list the keys, and `reader` reads them with their line numbers.
 //! - `edition` has the defaults that depend on the edition.
 //! - [`values`] parses the values that keys share with the flags of `euston deploy`.
 //! - `env_file` parses the files of `env-files`.
+//! - `dockerfile` reads what `euston init` carries over from a Dockerfile.
 //! - `migrations` decides what runs from a directory of SQL migrations.
 //! - `spin` reads the name and the build commands of a `spin.toml`.
 
 mod content;
+#[doc(hidden)]
+pub mod dockerfile;
 mod edition;
 #[doc(hidden)]
 pub mod env_file;
@@ -16,8 +19,10 @@ mod file;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 mod gateway;
+mod image;
 #[doc(hidden)]
 pub mod migrations;
+mod protocol;
 mod reader;
 mod settings;
 mod spin;
@@ -28,6 +33,8 @@ pub use edition::{Defaults, Edition};
 pub use events::{Events, Schedule, Subscription};
 pub use file::File;
 pub use gateway::Gateway;
+pub use image::ImageConfig;
+pub use protocol::Protocol;
 pub use reader::Invalid;
 pub use settings::Settings;
 pub use spin::{ComponentBuild, SpinManifest};

@@ -10,6 +10,8 @@ use crate::edition::{Defaults, Edition};
 use crate::events::Events;
 use crate::file::File;
 use crate::gateway::Gateway;
+use crate::image::ImageConfig;
+use crate::protocol::Protocol;
 use crate::reader::{self, Invalid, Reader};
 use crate::values;
 
@@ -32,6 +34,9 @@ pub struct Settings {
     pub entry: Option<String>,
     /// Absolute paths in the image, and their files or directories.
     pub files: Vec<(String, PathBuf)>,
+    pub image: ImageConfig,
+    pub protocol: Option<Protocol>,
+    pub worker: bool,
     pub site: Option<Site>,
     pub protect_event_paths: bool,
     pub gateway: Gateway,
@@ -79,6 +84,9 @@ impl Settings {
             adapter,
             entry: keys.string("build.entry", values::nonempty)?,
             files: keys.entries("files", content::file)?,
+            image: ImageConfig::read(&mut keys)?,
+            protocol: keys.string("protocol", str::parse)?,
+            worker: keys.boolean("worker")?,
             site: Site::read(&mut keys)?,
             protect_event_paths: keys.boolean("protect-event-paths")?,
             gateway: Gateway::read(&mut keys)?,
@@ -91,6 +99,7 @@ impl Settings {
         };
         keys.reject_unknown()?;
         settings.base.check_combinations(&mut keys)?;
+        settings.image.check_combinations(&mut keys)?;
         settings.gateway.check_combinations(&mut keys)?;
         keys.require(
             "stores.migrations",

@@ -147,7 +147,7 @@ fn the_builder_imports_only_lower_layers() {
             &["languages"],
             &["python", "rust", "typescript"],
             &["language"],
-            &["handler"],
+            &["docker", "handler"],
             &["cache", "toolchain", "tree"],
         ],
     );

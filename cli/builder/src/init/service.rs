@@ -1,0 +1,234 @@
+//! The settings of a program with its own `main`, from its code and its Dockerfile.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use euston_project::dockerfile::{Copied, Dockerfile};
+use euston_project::{ImageConfig, Protocol};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::docker;
+use crate::tree::{Tree, extension, file_name, is_dockerfile, is_within};
+
+/// `euston deploy` passes it in `PORT`.
+const DEFAULT_PORT: u16 = 8080;
+/// Files that only the build reads.
+const BUILD_FILES: &[&str] = &["go.mod", "go.sum", "Cargo.toml", "Cargo.lock"];
+/// Words of commands that write sources or embedded files.
+const GENERATORS: &[&str] = &["generate", "protoc", "swag", "make", "npm", "yarn", "pnpm"];
+
+#[derive(Debug, Default)]
+pub(super) struct Service {
+    /// Lines for the top of `euston.toml`.
+    pub(super) keys: String,
+    /// Its `[image]` and `[files]`.
+    pub(super) tables: String,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Service {
+    /// `port` and `protocol` were found in the file `code`.
+    pub(super) fn new(
+        tree: &Tree,
+        code: &str,
+        port: Option<u16>,
+        protocol: Option<Protocol>,
+    ) -> Self {
+        let mut service = Self::default();
+        let dockerfile = service.read_dockerfile(tree, code).unwrap_or_default();
+        let of_variable = dockerfile
+            .config
+            .env
+            .get("PORT")
+            .and_then(|text| text.parse().ok());
+        let chosen = (of_variable.filter(|port| *port != 0))
+            .or(port.filter(|port| dockerfile.ports.contains(port)))
+            .or(dockerfile.ports.first().copied())
+            .or(port);
+        let problem = match (chosen, protocol) {
+            (None, None) => Some(
+                "found no server, so it runs as a worker; if it listens, set `port`".to_owned(),
+            ),
+            (None, Some(_)) => Some(format!(
+                "found no port; unless it listens on $PORT or {DEFAULT_PORT}, change `port`"
+            )),
+            (Some(_), None) => {
+                Some("found no HTTP or gRPC server; if it is one, change `protocol`".to_owned())
+            }
+            (Some(_), Some(_)) => None,
+        };
+        service
+            .warnings
+            .extend(problem.map(|text| format!("{code}: {text}")));
+        if let Some(chosen) = chosen.or(protocol.map(|_| DEFAULT_PORT)) {
+            let protocol = protocol.unwrap_or(Protocol::Tcp).name();
+            service.keys = format!("port = {chosen}\nprotocol = \"{protocol}\"\n");
+            let all = BTreeSet::from_iter(dockerfile.ports.into_iter().chain(port));
+            service
+                .warnings
+                .extend(all.iter().filter(|other| **other != chosen).map(|other| {
+                format!(
+                    "port {other}: only {chosen} is exposed; change `port`, or add a Service for it"
+                )
+            }));
+        }
+        service
+    }
+
+    fn read_dockerfile(&mut self, tree: &Tree, code: &str) -> Option<Dockerfile> {
+        const REMEDY: &str = "copy its settings to [image] and [files]";
+        let Some(path) = docker::find(tree, code) else {
+            let (path, _) = *tree.named(is_dockerfile).first()?;
+            self.warnings.push(format!(
+                "{path}: it was not read; if it builds this service, {REMEDY}"
+            ));
+            return None;
+        };
+        let read = docker::read(tree, path).inspect_err(|error| {
+            self.warnings.push(format!(
+                "{path}:{}: {}; {REMEDY}",
+                error.line, error.message
+            ));
+        });
+        let mut dockerfile = read.ok()?;
+        let files = files(tree, &dockerfile.files, &mut dockerfile.warnings);
+        dockerfile.warnings.sort();
+        dockerfile.warnings.dedup();
+        let warnings = dockerfile.warnings.iter();
+        self.warnings
+            .extend(warnings.map(|(line, text)| format!("{path}:{line}: {text}")));
+        if tree.has(".dockerignore") && files.values().any(|source| !tree.has(source)) {
+            self.warnings.push(".dockerignore: it does not apply to the directories under [files]; check that they have no private files".to_owned());
+        }
+        let words = docker::builds(tree);
+        if let Some(word) = words
+            .iter()
+            .find(|word| GENERATORS.contains(&word.as_str()))
+        {
+            self.warnings.push(format!("{path}: its step with `{word}` does not run; if it generates files, set `command` under [build]"));
+        }
+        let is_option = |word: &&String| {
+            ["-tags", "--features", "--no-default-features"]
+                .iter()
+                .any(|flag| word.starts_with(flag))
+                || word.ends_with("-X")
+        };
+        if let Some(word) = words.iter().find(is_option) {
+            self.warnings.push(format!(
+                "{path}: the build does not get its option {word:?}"
+            ));
+        }
+        self.tables = image_tables(&dockerfile.config) + &table("files", &files);
+        Some(dockerfile)
+    }
+}
+
+/// The sources by their destinations.
+fn files(
+    tree: &Tree,
+    copies: &[Copied],
+    warnings: &mut Vec<(usize, String)>,
+) -> BTreeMap<String, String> {
+    let is_code = |path: &str| {
+        matches!(extension(path), "go" | "rs") || BUILD_FILES.contains(&file_name(path))
+    };
+    let mut files = BTreeMap::new();
+    for Copied {
+        line,
+        source,
+        destination,
+    } in copies.iter().rev().filter(|one| !is_code(&one.source))
+    {
+        let reason = if tree.below(source).any(is_code) {
+            "it has source code; list what the service reads from it under [files]"
+        } else if file_name(source).contains(".env") {
+            "it may hold secrets; name it in `env-files`"
+        } else if files.contains_key(destination) || is_within(destination, "/.euston") {
+            "its destination is taken; list its files under [files]"
+        } else {
+            files.insert(destination.clone(), source.clone());
+            continue;
+        };
+        warnings.push((*line, format!("./{source} is left out, because {reason}")));
+    }
+    files
+}
+
+fn image_tables(config: &ImageConfig) -> String {
+    let mut keys = BTreeMap::<String, Value>::new();
+    for (key, words) in [("entrypoint", &config.entrypoint), ("cmd", &config.cmd)] {
+        keys.extend((!words.is_empty()).then(|| (key.to_owned(), words.clone().into())));
+    }
+    keys.extend((config.working_dir.clone()).map(|path| ("working-dir".to_owned(), path.into())));
+    table("image", &keys) + &table("image.env", &config.env)
+}
+
+/// JSON's strings and lists are valid in TOML, except for the character DEL.
+fn table(name: &str, entries: &BTreeMap<String, impl Serialize>) -> String {
+    let is_bare = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
+    let lines = entries
+        .iter()
+        .map(|(key, value)| match key.chars().all(is_bare) {
+            true => format!("{key} = {}\n", json!(value)),
+            false => format!("{} = {}\n", json!(key), json!(value)),
+        });
+    let head = (!entries.is_empty()).then(|| format!("\n[{name}]\n"));
+    String::from_iter(head.into_iter().chain(lines)).replace('\u{7f}', r"\u007f")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::project::File;
+
+    fn settings(lines: &str, port: Option<u16>, protocol: Option<Protocol>) -> (File, Vec<String>) {
+        let files = ["go.mod", "main.go", ".env", "web/a.html", "db/Dockerfile"];
+        let mut tree = Tree(files.map(|path| (path.to_owned(), String::new())).into());
+        tree.0
+            .insert("Dockerfile".to_owned(), format!("FROM a\n{lines}"));
+        let service = Service::new(&tree, "main.go", port, protocol);
+        (
+            File::parse(&(service.keys + &service.tables)).unwrap(),
+            service.warnings,
+        )
+    }
+
+    #[test]
+    fn the_port_is_chosen_from_the_dockerfile_and_the_code() {
+        let (http, tcp) = (Some(Protocol::Http), Some(Protocol::Tcp));
+        for (lines, port, protocol, expected) in [
+            ("", Some(81), http, (Some(81), http, 0)),
+            ("EXPOSE 82", None, http, (Some(82), http, 0)),
+            ("EXPOSE 82 81", Some(81), http, (Some(81), http, 1)),
+            ("ENV PORT=83", Some(81), http, (Some(83), http, 1)),
+            ("", None, http, (Some(8080), http, 1)),
+            ("EXPOSE 82", None, None, (Some(82), tcp, 1)),
+            ("", None, None, (None, None, 1)),
+            ("EXPORT 82", Some(81), http, (Some(81), http, 1)),
+        ] {
+            let (file, warnings) = settings(lines, port, protocol);
+            assert_eq!(
+                (file.port, file.protocol, warnings.len()),
+                expected,
+                "{lines}: {warnings:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn settings_and_data_are_carried_over_but_no_code_or_secrets() {
+        let lines = "WORKDIR /app\nCOPY go.mod .env ./\nCOPY . .\nCOPY web web\nENV a.b='\"\u{7f}'\nCMD ./shop -v";
+        let (file, warnings) = settings(lines, Some(80), Some(Protocol::Http));
+        assert_eq!(file.files, [("/app/web".to_owned(), "web".into())]);
+        assert_eq!(file.image.env["a.b"], "\"\u{7f}");
+        assert_eq!(file.image.cmd, ["./shop", "-v"]);
+        assert_eq!(file.image.program_path().unwrap(), "/app/shop");
+        let places = warnings
+            .iter()
+            .filter_map(|text| Some(text.split_once(" is left")?.0));
+        assert_eq!(
+            Vec::from_iter(places),
+            ["Dockerfile:3: ./.env", "Dockerfile:4: ./"]
+        );
+    }
+}

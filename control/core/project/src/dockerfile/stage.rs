@@ -1,0 +1,379 @@
+//! The effect of each instruction on a build stage.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use parse_dockerfile::{
+    Command, Flag, FromInstruction, HealthcheckArguments, Instruction, Keyword, Source,
+};
+
+use super::words::{self, Variables};
+use super::{Copied, Dockerfile, Entry};
+use crate::image::{ImageConfig, names_program, resolve};
+use crate::values;
+
+/// Programs that start the service in turn.
+const LAUNCHERS: &[&str] = &[
+    "tini",
+    "dumb-init",
+    "env",
+    "gosu",
+    "su-exec",
+    "dockerize",
+    "supervisord",
+    "go",
+    "cargo",
+    "air",
+    "dlv",
+    "make",
+];
+/// Containers have these files already, or no use for them.
+const SYSTEM_FILES: &[&str] = &[
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/usr/share/zoneinfo",
+    "/etc/passwd",
+    "/etc/group",
+];
+/// Further variables count as unknown, which bounds the memory of a stage.
+const VARIABLES_MAX: usize = 500;
+
+pub(super) struct Context<'a> {
+    pub(super) text: &'a str,
+    pub(super) escape: char,
+    pub(super) entry: &'a dyn Fn(&str) -> Option<Entry>,
+    /// Has the arguments before the first stage.
+    pub(super) globals: Stage,
+    pub(super) stages: Vec<Stage>,
+}
+
+impl Context<'_> {
+    fn line(&self, keyword: &Keyword) -> usize {
+        let before = self.text.bytes().take(keyword.span.start);
+        1 + before.filter(|byte| *byte == b'\n').count()
+    }
+
+    fn stage(&self, name: &str) -> Option<&Stage> {
+        let named = (self.stages.iter()).find(|stage| stage.name.eq_ignore_ascii_case(name));
+        named.or_else(|| self.stages.get(name.parse::<usize>().ok()?))
+    }
+}
+
+/// An `ENTRYPOINT` or `CMD`.
+#[derive(Clone)]
+struct Start {
+    line: usize,
+    /// `None` if it needs a shell.
+    words: Option<Vec<String>>,
+    is_shell: bool,
+}
+
+impl Start {
+    fn new(line: usize, command: &Command, escape: char) -> Self {
+        let (words, is_shell) = match command {
+            Command::Exec(list) => {
+                let list = Vec::from_iter(list.value.iter().map(|word| &*word.value));
+                match list[..] {
+                    ["sh" | "/bin/sh", "-c", script] => (words::plain_command(script), true),
+                    _ => (Some(list.into_iter().map(str::to_owned).collect()), false),
+                }
+            }
+            Command::Shell(script) => {
+                let script = script.value.replace(&format!("{escape}\n"), "");
+                (words::plain_command(script.trim()), true)
+            }
+            _ => (None, true),
+        };
+        Self {
+            line,
+            words,
+            is_shell,
+        }
+    }
+}
+
+/// One source of a `COPY` or `ADD`.
+#[derive(Clone)]
+struct Transfer {
+    line: usize,
+    /// In the context; `None` if a build step or another image provides it.
+    source: Option<String>,
+    destination: String,
+    is_from_stage: bool,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Stage {
+    name: String,
+    /// Of `ARG` and `ENV`.
+    variables: Variables,
+    /// The names that `ENV` has set.
+    env: BTreeSet<String>,
+    working_dir: Option<String>,
+    entrypoint: Option<Start>,
+    cmd: Option<Start>,
+    has_own_cmd: bool,
+    ports: Vec<u16>,
+    transfers: Vec<Transfer>,
+    first_run: Option<usize>,
+    warnings: Vec<(usize, String)>,
+}
+
+impl Stage {
+    pub(super) fn new(from: &FromInstruction, context: &Context) -> Self {
+        let base = context.globals.expand(&from.image.value, context);
+        let base = base.and_then(|name| context.stage(&name)).cloned();
+        let name = from.as_.as_ref().map(|(_, name)| name.value.to_string());
+        Self {
+            name: name.unwrap_or_default(),
+            has_own_cmd: false,
+            ..base.unwrap_or_default()
+        }
+    }
+
+    fn expand(&self, text: &str, context: &Context) -> Option<String> {
+        words::expand(text, context.escape, &self.variables)
+    }
+
+    fn absolute(&self, path: &str) -> String {
+        resolve(self.working_dir.as_deref().unwrap_or("/"), path)
+    }
+
+    fn warn(&mut self, line: usize, text: impl Into<String>) {
+        self.warnings.push((line, text.into()));
+    }
+
+    pub(super) fn apply(&mut self, instruction: &Instruction, context: &Context) {
+        let line = |keyword| context.line(keyword);
+        match instruction {
+            Instruction::Arg(one) => self.declare(&one.arguments.value, context),
+            Instruction::Env(one) => self.set(line(&one.env), &one.arguments.value, context),
+            Instruction::Workdir(one) => match self.expand(&one.arguments.value, context) {
+                Some(path) => self.working_dir = Some(self.absolute(&path)),
+                None => self.warn(line(&one.workdir), "this directory depends on the build; check the paths under [image] and [files]"),
+            },
+            Instruction::Expose(one) => {
+                let line = line(&one.expose);
+                for word in &one.arguments {
+                    let text = self.expand(&word.value, context).unwrap_or_default();
+                    match text.to_ascii_lowercase().trim_end_matches("/tcp").parse() {
+                        Ok(port @ 1..) => self.ports.push(port),
+                        _ => self.warn(line, format!("{:?} is not a single TCP port, so it is not exposed", word.value)),
+                    }
+                }
+            }
+            Instruction::Cmd(one) => {
+                self.cmd = Some(Start::new(line(&one.cmd), &one.arguments, context.escape));
+                self.has_own_cmd = true;
+            }
+            Instruction::Entrypoint(one) => {
+                let start = Start::new(line(&one.entrypoint), &one.arguments, context.escape);
+                self.entrypoint = Some(start);
+                self.cmd = self.cmd.take().filter(|_| self.has_own_cmd);
+            }
+            Instruction::Copy(one) => self.copy(line(&one.copy), &one.options, &one.src, &one.dest.value, context),
+            Instruction::Add(one) if one.src.iter().any(is_archive) => self.warn(line(&one.add), "archives are not unpacked; list their content under [files]"),
+            Instruction::Add(one) => self.copy(line(&one.add), &one.options, &one.src, &one.dest.value, context),
+            Instruction::Run(one) => self.first_run = self.first_run.or(Some(line(&one.run))),
+            Instruction::Volume(one) => self.warn(line(&one.volume), "files here are lost with the pod; name a PersistentVolumeClaim under [volumes]"),
+            Instruction::Healthcheck(one) if matches!(one.arguments, HealthcheckArguments::Cmd { .. }) => {
+                self.warn(line(&one.healthcheck), "HEALTHCHECK does not run, as in Kubernetes; a pod is ready when its port accepts connections");
+            }
+            Instruction::Stopsignal(one) if !["SIGTERM", "15"].contains(&&*one.arguments.value) => {
+                self.warn(line(&one.stopsignal), "the stop signal is always SIGTERM");
+            }
+            // A sandbox has no users, and labels do not affect a container.
+            _ => {}
+        }
+    }
+
+    fn declare(&mut self, text: &str, context: &Context) {
+        for word in words::split(text, context.escape) {
+            let (name, value) = match word.split_once('=') {
+                Some((name, value)) => (name, Some(self.expand(value, context))),
+                None => (word, context.globals.variables.get(word).cloned()),
+            };
+            if let Some(value) = value.filter(|_| !self.env.contains(name)) {
+                let has_room = self.variables.len() < VARIABLES_MAX;
+                self.variables
+                    .insert(name.to_owned(), value.filter(|_| has_room));
+            }
+        }
+    }
+
+    fn set(&mut self, line: usize, text: &str, context: &Context) {
+        let words = words::split(text, context.escape);
+        let pairs = match text.split_once(char::is_whitespace) {
+            Some((name, value)) if !name.contains('=') => Some(vec![(name, value.trim_start())]),
+            _ => words.iter().map(|word| word.split_once('=')).collect(),
+        };
+        let Some(pairs) = pairs else {
+            return self.warn(line, "expected ENV NAME=VALUE");
+        };
+        // All values see the variables as they were before the instruction.
+        let values = Vec::from_iter(pairs.iter().map(|(_, value)| self.expand(value, context)));
+        for ((name, _), value) in pairs.into_iter().zip(values) {
+            let is_plain = values::env(name, "").is_ok() && !name.contains(['$', '"', '\'']);
+            let value = value.filter(|_| is_plain && self.variables.len() < VARIABLES_MAX);
+            if value.is_none() && name != "PATH" {
+                self.warn(
+                    line,
+                    format!("the value of {name:?} depends on the build; set it under [image.env]"),
+                );
+            }
+            self.variables.insert(name.to_owned(), value);
+            self.env.insert(name.to_owned());
+        }
+    }
+
+    fn copy(
+        &mut self,
+        line: usize,
+        flags: &[Flag],
+        sources: &[Source],
+        target: &str,
+        context: &Context,
+    ) {
+        let flag = |name| flags.iter().find(|flag| flag.name.value == name);
+        let from = flag("from").and_then(|flag| flag.value.as_ref());
+        let is_plain = flag("exclude").or(flag("parents")).is_none();
+        let target = self.expand(target, context).filter(|_| is_plain);
+        for source in sources {
+            let path = match source {
+                Source::Path(path) => self.expand(&path.value, context),
+                _ => None,
+            };
+            let (Some(path), Some(target)) = (path, &target) else {
+                return self.warn(
+                    line,
+                    "this copy is left out; list the files that the service reads under [files]",
+                );
+            };
+            let path = resolve("/", &path);
+            let source = match from {
+                Some(_) if SYSTEM_FILES.contains(&path.as_str()) => continue,
+                Some(name) => {
+                    (context.stage(&name.value)).and_then(|stage| stage.origin(&path, context))
+                }
+                None => Some(path[1..].to_owned()),
+            };
+            let entry = source.as_deref().and_then(context.entry);
+            let mut destination = self.absolute(target);
+            if entry != Some(Entry::Directory)
+                && (target.ends_with('/') || self.is_directory(&destination))
+            {
+                destination = resolve(&destination, file_name(&path));
+            }
+            self.transfers.push(Transfer {
+                line,
+                source: entry.and(source),
+                destination,
+                is_from_stage: from.is_some(),
+            });
+        }
+    }
+
+    /// Whether a directory is known to exist.
+    fn is_directory(&self, path: &str) -> bool {
+        let mut parents =
+            (self.transfers.iter()).filter_map(|one| Path::new(&one.destination).parent());
+        [
+            "/bin",
+            "/etc",
+            "/opt",
+            "/srv",
+            "/tmp",
+            "/usr/bin",
+            "/usr/local/bin",
+        ]
+        .contains(&path)
+            || Path::new(&self.absolute(".")).starts_with(path)
+            || parents.any(|parent| parent.starts_with(path))
+    }
+
+    /// The path in the context from which this stage got `path`.
+    fn origin(&self, path: &str, context: &Context) -> Option<String> {
+        for transfer in self.transfers.iter().rev() {
+            if let Ok(rest) = Path::new(path).strip_prefix(&transfer.destination) {
+                let source = resolve(transfer.source.as_ref()?, rest.to_str()?);
+                if (context.entry)(&source[1..]).is_some() {
+                    return Some(source[1..].to_owned());
+                }
+            }
+        }
+        None
+    }
+
+    /// `None` unless the command line starts the built program directly.
+    fn command_line(&self) -> Option<(Vec<String>, Vec<String>)> {
+        let words = |start: Option<&Start>| start.map_or(Some(Vec::new()), |one| one.words.clone());
+        let cmd = match (&self.entrypoint, &self.cmd) {
+            (Some(entrypoint), _) if entrypoint.is_shell => None,
+            (Some(_), Some(cmd)) if cmd.is_shell => return None,
+            (_, cmd) => cmd.as_ref(),
+        };
+        let (entrypoint, cmd) = (words(self.entrypoint.as_ref())?, words(cmd)?);
+        let word = entrypoint.first().or(cmd.first())?;
+        let name = file_name(word);
+        let is_script = name.ends_with(".sh")
+            || self.transfers.iter().any(|one| {
+                !one.is_from_stage && one.source.is_some() && file_name(&one.destination) == name
+            });
+        (names_program(word) && !is_script && !LAUNCHERS.contains(&name))
+            .then_some((entrypoint, cmd))
+    }
+
+    pub(super) fn finish(mut self) -> Dockerfile {
+        let command_line = self.command_line();
+        if let (None, Some(start)) = (
+            &command_line,
+            self.entrypoint.as_ref().or(self.cmd.as_ref()),
+        ) {
+            self.warn(start.line, "no shell, script or launcher runs, and the program starts without arguments; list it and its arguments as `cmd` under [image]");
+        }
+        if let Some(line) = self.first_run {
+            self.warn(line, "no RUN is executed; if one creates files that the service reads, use `command` under [build], and [files]");
+        }
+        let (entrypoint, cmd) = command_line.unwrap_or_default();
+        // There are no other programs to find.
+        self.env.remove("PATH");
+        let env = self.env.iter();
+        let env = env.filter_map(|name| Some((name.clone(), self.variables.get(name)?.clone()?)));
+        let config = ImageConfig {
+            entrypoint,
+            cmd,
+            env: env.collect(),
+            working_dir: self.working_dir.take().filter(|path| path != "/"),
+        };
+        let (program, mut files) = (config.program_path(), Vec::new());
+        let bare_name = config.first_word().filter(|word| !word.contains('/'));
+        for Transfer {
+            line,
+            source,
+            destination,
+            ..
+        } in std::mem::take(&mut self.transfers)
+        {
+            match source {
+                _ if program.as_ref() == Some(&destination) => {}
+                None if bare_name == Some(file_name(&destination)) => {}
+                Some(source) => files.push(Copied { line, source, destination }),
+                None => self.warn(line, format!("{destination:?} is left out, because its source was not found in the project; if the service reads it, list it under [files]")),
+            }
+        }
+        Dockerfile {
+            config,
+            ports: self.ports,
+            files,
+            warnings: self.warnings,
+            run_words: Vec::new(),
+        }
+    }
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+fn is_archive(source: &Source) -> bool {
+    matches!(source, Source::Path(path) if path.value.contains(".tar") || path.value.ends_with(".tgz"))
+}

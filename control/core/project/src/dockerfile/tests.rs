@@ -1,0 +1,162 @@
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::*;
+
+pub(crate) const TWO_STAGES: &str = r#"ARG PORT=8000
+FROM golang AS Build
+ENV CGO_ENABLED=0
+WORKDIR /src
+COPY . .
+RUN <<END
+EXPOSE 1
+go build -o /out/shop ./cmd/shop
+END
+from scratch
+ARG PORT
+WORKDIR /srv
+WORKDIR shop
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /out/shop /src/shop.yaml ./
+COPY --from=0 --chown=1 /src/web pages
+ENV ADDRESS=:$PORT \
+    # a comment
+    MODE="a b"
+EXPOSE ${PORT}/tcp
+USER 1
+ENTRYPOINT ["./shop", "serve"]
+CMD ["-v"]
+"#;
+
+fn parse(text: &str) -> Dockerfile {
+    let entry = |path: &str| match path {
+        "" | "web" => Some(Entry::Directory),
+        "shop.yaml" | "start" => Some(Entry::File),
+        _ => None,
+    };
+    Dockerfile::parse(text, &entry).unwrap()
+}
+
+#[test]
+fn the_last_stage_is_read_and_its_files_are_traced_to_the_context() {
+    let file = parse(TWO_STAGES);
+    assert_eq!(file.warnings, []);
+    assert_eq!(file.ports, [8000]);
+    assert_eq!(file.config.program_path().unwrap(), "/srv/shop/shop");
+    assert_eq!(
+        format!("{:?}", file.config.env),
+        r#"{"ADDRESS": ":8000", "MODE": "a b"}"#
+    );
+    let files = Vec::from_iter(
+        file.files
+            .iter()
+            .map(|one| (&*one.source, &*one.destination)),
+    );
+    assert_eq!(
+        files,
+        [
+            ("shop.yaml", "/srv/shop/shop.yaml"),
+            ("web", "/srv/shop/pages")
+        ]
+    );
+    assert!(file.run_words.contains(&"./cmd/shop".to_owned()));
+    assert_eq!(
+        file,
+        parse(&format!("\u{feff}{}", TWO_STAGES.replace('\n', "\r\n")))
+    );
+}
+
+#[test]
+fn a_variable_has_dockers_value_or_a_warning() {
+    for (lines, expected) in [
+        ("ENV A one  two=3", Some("one  two=3")),
+        (r#"ENV A=a\ b'$c\'"\$\n""#, Some(r"a b$c\$\n")),
+        ("ENV B=1\nENV B=2 A=$B", Some("1")),
+        ("ARG B\nENV A=${B:-x}y", Some("xy")),
+        ("ENV A=1\nFROM base", Some("1")),
+        ("ENV A=", Some("")),
+        ("ARG B\nENV A=1\nENV A=$B", None),
+        ("ENV A=$HOME/a", None),
+        ("ENV B=ab\nENV A=${B#a}", None),
+    ] {
+        let file = parse(&format!("FROM a AS base\n{lines}"));
+        assert_eq!(
+            file.config.env.get("A").map(String::as_str),
+            expected,
+            "{lines}"
+        );
+        assert_eq!(file.warnings.is_empty(), expected.is_some(), "{lines}");
+    }
+}
+
+#[test]
+fn only_a_command_line_that_starts_the_program_is_kept() {
+    for (lines, expected) in [
+        ("CMD exec /a -x \\\n 'b c'", "|/a,-x,b c"),
+        ("CMD [\"-x\"]\nENTRYPOINT [\"a\"]", "a|-x"),
+        ("CMD [\"-x\"]\nFROM base\nENTRYPOINT [\"a\"]", "a|"),
+        ("ENTRYPOINT a b\nCMD [\"-x\"]", "a,b|"),
+        ("CMD [\"sh\", \"-c\", \"a b\"]", "|a,b"),
+        ("CMD /a -p $PORT", "|"),
+        ("CMD migrate && a", "|"),
+        ("CMD A=1 a", "|"),
+        ("CMD ['a']", "|"),
+        ("CMD [\"go\", \"run\", \".\"]", "|"),
+        ("COPY start /\nENTRYPOINT [\"/start\"]\nCMD [\"a\"]", "|"),
+    ] {
+        let Dockerfile {
+            config, warnings, ..
+        } = parse(&format!("FROM a AS base\n{lines}"));
+        let found = format!("{}|{}", config.entrypoint.join(","), config.cmd.join(","));
+        assert_eq!(
+            (&*found, warnings.len()),
+            (expected, usize::from(expected == "|")),
+            "{lines}"
+        );
+    }
+}
+
+#[test]
+fn an_instruction_without_an_equivalent_is_reported_at_its_line() {
+    for line in [
+        "RUN apk add git",
+        "VOLUME /data",
+        "EXPOSE 53/udp",
+        "EXPOSE 80-90",
+        "HEALTHCHECK CMD a",
+        "STOPSIGNAL SIGQUIT",
+        "COPY *.yaml /",
+        "COPY --from=node /web /web",
+        "COPY --exclude=*.key web /web",
+        "ADD a.tgz /",
+        "WORKDIR $GOPATH",
+    ] {
+        let file = parse(&format!("FROM a\n\n{line}"));
+        assert!(
+            matches!(file.warnings[..], [(3, _)]) && file.files.is_empty(),
+            "{line}: {file:?}"
+        );
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn a_quoted_value_is_read_back(value in r#"[a é'"$\\{}=#]{0,12}"#) {
+        let quoted = value.replace('\\', r"\\").replace('"', "\\\"").replace('$', r"\$");
+        let file = parse(&format!("FROM a\nENV A=\"{quoted}\" B=1"));
+        prop_assert_eq!(&file.config.env["A"], &value);
+    }
+
+    #[test]
+    fn the_invariants_hold_for_any_instructions(
+        lines in r#"((ENV A=|ARG |COPY a |COPY --from=0 \.\./a |WORKDIR |CMD |EXPOSE |FROM )(a|é|/|\.\.|\$A|\$\{|\}|:-|"|\\| |=){1,5}\n){0,6}"#,
+    ) {
+        crate::fuzz::dockerfile(format!("FROM a\n{lines}").as_bytes());
+    }
+}
