@@ -1,0 +1,33 @@
+//! Changes to the text of a crate.
+
+#[derive(Debug, Hash)]
+pub enum Edit {
+    /// Replaces each occurrence.
+    Replace(&'static str, &'static str),
+    /// Inserts the second text after the first, which must be unique.
+    Insert(&'static str, &'static str),
+    /// Creates the file if needed.
+    Append(&'static str),
+}
+
+impl Edit {
+    /// `None` if the text is not as expected.
+    pub fn apply(&self, text: &str) -> Option<String> {
+        match *self {
+            Self::Replace(old, new) => text.contains(old).then(|| text.replace(old, new)),
+            Self::Insert(anchor, new) => {
+                let is_unique = text.matches(anchor).count() == 1;
+                is_unique.then(|| text.replace(anchor, &format!("{anchor} {new}")))
+            }
+            Self::Append(new) => Some(format!("{text}\n{new}\n")),
+        }
+    }
+}
+
+/// Changes a crate's root. Cargo hides the lints of a registry's crates, but not those of a copy.
+pub fn without_lints(root: &str) -> String {
+    format!(
+        "#![allow(warnings)] {}",
+        root.replace("#![deny(", "#![allow(")
+    )
+}

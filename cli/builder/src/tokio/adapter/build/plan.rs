@@ -1,0 +1,89 @@
+//! Decides what a binary's dependencies need next.
+
+use std::collections::BTreeSet;
+
+use crate::crates::{SUPPORTED, Series, UNSUPPORTED};
+use crate::error::{Error, Result};
+use crate::version::{Package, Version};
+
+#[derive(Debug)]
+pub enum Step<'a> {
+    /// In the private lock file.
+    Update(&'a Package, Version),
+    Edit(Vec<(&'a Package, &'static Series)>),
+    Build,
+}
+
+/// `locked` is the project's own lock file, whose versions are never lowered.
+pub fn next<'a>(
+    packages: &'a BTreeSet<Package>,
+    locked: &[(&str, Version)],
+    is_copy: impl Fn(&Package) -> bool,
+) -> Result<Step<'a>> {
+    let mut edits = Vec::new();
+    for series in SUPPORTED {
+        for package in packages
+            .iter()
+            .filter(|one| contains(series, one) && !is_copy(one))
+        {
+            let is_edited = !series.edits.is_empty();
+            let is_newer = is_edited && package.version.1 > series.tested.1;
+            match package.source {
+                Some(_) if is_edited => return Err(Error::Source(package.clone())),
+                Some(_) => {}
+                None if is_newer && locked.contains(&(&package.name, package.version)) => {
+                    return Err(unsupported_version(package, series.tested));
+                }
+                None if is_newer || package.version < series.oldest => {
+                    return Ok(Step::Update(package, series.tested));
+                }
+                None => edits.extend(is_edited.then_some((package, series))),
+            }
+        }
+    }
+    // Updates and edits change the graph, so only the final one is checked.
+    if !edits.is_empty() {
+        return Ok(Step::Edit(edits));
+    }
+    packages
+        .iter()
+        .filter(|one| one.source.is_none())
+        .try_for_each(check)?;
+    Ok(Step::Build)
+}
+
+fn contains(series: &Series, package: &Package) -> bool {
+    series.name == package.name && series.tested.is_compatible(package.version)
+}
+
+fn check(package: &Package) -> Result<()> {
+    if let Some((_, remedy)) = UNSUPPORTED.iter().find(|(name, _)| *name == package.name) {
+        let name = package.name.clone();
+        return Err(Error::Unsupported { name, remedy });
+    }
+    let Some(newest) = SUPPORTED.iter().find(|series| series.name == package.name) else {
+        return Ok(());
+    };
+    let needs_nothing = newest.edits.is_empty() && package.version > newest.tested;
+    match needs_nothing || SUPPORTED.iter().any(|series| contains(series, package)) {
+        true => Ok(()),
+        false => Err(unsupported_version(package, newest.tested)),
+    }
+}
+
+pub fn unsupported_version(package: &Package, supported: Version) -> Error {
+    let package = package.clone();
+    Error::Version { package, supported }
+}
+
+/// The packages that replace those of the project's lock file.
+pub fn differences(own: &[(&str, Version)], private: &[(&str, Version)]) -> Vec<String> {
+    let changed = private.iter().filter(|package| !own.contains(package));
+    let changed = changed.filter(|(name, _)| {
+        own.iter()
+            .any(|old| old.0 == *name && !private.contains(old))
+    });
+    changed
+        .map(|(name, version)| format!("{name} {version}"))
+        .collect()
+}
