@@ -219,12 +219,14 @@ impl Bundle {
     pub fn programs(&self) -> Vec<String> {
         self.program_files()
             .map(|path| format!("/{}", path.display()))
+            .chain(self.roles.program.clone())
             .collect()
     }
 
     /// The host path of the program that the first word of a command line names. `None` if the
     /// word only serves as `argv[0]` of the default program: any word does so for an image that is
-    /// one program, and otherwise a word that does not look like a path.
+    /// one program, and otherwise a word that does not look like a path. If the image names its Wasm layer, only
+    /// that name does, in any directory.
     ///
     /// # Errors
     /// When it names a missing file, or one that cannot be run.
@@ -239,6 +241,11 @@ impl Bundle {
         }
         if let Some(file) = find_file(&self.dir.join(ROOT), command, search) {
             return runnable(file, command).map(Some);
+        }
+        if let Some(own) = &self.roles.program
+            && Path::new(own).file_name() != Path::new(command).file_name()
+        {
+            return Err(self.not_found(command));
         }
         let is_path = command.ends_with(".wasm") || (command.contains('/') && command != "/");
         if is_path && self.root().is_some() && !self.metadata.summary.has_program_layer {
@@ -300,6 +307,7 @@ impl Bundle {
         let first = argv.first().map_or("", String::as_str);
         let program = match self.find(first, search) {
             Ok(Some(program)) => return Ok((program, argv)),
+            Ok(None) if self.roles.program.is_some() => return Ok((self.default_program()?, argv)),
             Err(error) if !command.is_empty() || matches!(error, ProgramError::Function(_)) => {
                 return Err(error);
             }
@@ -356,6 +364,24 @@ mod tests {
         }
         let bundle = Bundle::seal(dir.path(), RunConfig::deserialize(config).unwrap()).unwrap();
         (dir, bundle)
+    }
+
+    #[test]
+    fn a_named_wasm_layer_is_started_only_by_its_name() {
+        let (_dir, mut bundle) = bundle("../program.wasm", &json!({"Cmd": ["./shop", "x"]}));
+        bundle.roles.program = Some("/app/shop".to_owned());
+        let search = bundle.config().search_path(None, None);
+        for (args, expect) in [
+            ("", "./shop x"),
+            ("/bin/shop y", "/bin/shop y"),
+            ("y", "app:v1 y"),
+        ] {
+            let args = Vec::from_iter(args.split_whitespace().map(String::from));
+            let (_, argv) = bundle.launch("app:v1", &[], &args, &search).unwrap();
+            assert_eq!(argv.join(" "), expect);
+        }
+        let error = bundle.find("sh", &search).unwrap_err().to_string();
+        assert!(error.ends_with(r#"programs are ["/app/shop"]"#), "{error}");
     }
 
     #[test]

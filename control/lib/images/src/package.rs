@@ -7,6 +7,7 @@ use euston_spin::Project;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use crate::config::RunConfig;
 use crate::contents::{Contents, Kind, NotWasm};
 use crate::file_layer::FileLayer;
 use crate::layout::{AUTO_PRUNE, CREATED, IMAGE_CONFIG, Layer, MANIFEST, WASM_CONFIG, WASM_LAYER};
@@ -110,6 +111,14 @@ impl Package {
             created: None,
             annotations: BTreeMap::new(),
         })
+    }
+
+    /// Sets the execution parameters of the result of [`Self::with_files`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_run_config(mut self, config: &RunConfig) -> Self {
+        self.config["config"] = json!(config);
+        self
     }
 
     /// Records the current time as the time of creation.

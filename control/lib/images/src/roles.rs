@@ -26,6 +26,9 @@ pub struct FileRoles {
     /// Set if the node serves [`SITE_DIRECTORY`].
     #[serde(rename = "static", skip_serializing_if = "Option::is_none")]
     pub site: Option<SiteSettings>,
+    /// The path by which command lines name the Wasm layer. It is not a file, because each container would get a copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub program: Option<String>,
 }
 
 /// How the node serves a static site.
