@@ -12,6 +12,8 @@ use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
+use crate::ports::HttpProtocol;
+
 pub(crate) const PREFIX: &str = "euston.dev/";
 
 /// The annotations that decide which users have access.
@@ -63,6 +65,9 @@ pub struct Exposure {
     /// Without one there is no Service.
     #[serde(skip_serializing_if = "is_default")]
     pub port: Option<u16>,
+    /// Set for an HTTP server that listens on a socket.
+    #[serde(skip_serializing_if = "is_default")]
+    pub protocol: Option<HttpProtocol>,
     #[serde(skip_serializing_if = "is_default")]
     pub node_port: NodePort,
     /// Without any there is no Ingress.

@@ -6,6 +6,7 @@
 
 mod exposure;
 mod objects;
+mod ports;
 mod request;
 mod status;
 #[cfg(test)]
@@ -16,5 +17,6 @@ pub use exposure::{
     AUTHENTICATION, Exposure, Https, Invalid, NodePort, application, is_private, tls_secret,
 };
 pub use objects::{Action, Kind, Objects, Occupied, Write};
+pub use ports::{HTTP_PORTS, HttpProtocol, is_alias};
 pub use request::{REQUEST, Request, STATUS, carry_over};
 pub use status::{Cause, Stage, Status, Step};

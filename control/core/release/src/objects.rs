@@ -13,6 +13,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Map, Value, json};
 
 use crate::exposure::{Exposure, Https, NodePort, PREFIX, tls_secret};
+use crate::ports::{self, HttpProtocol};
 
 /// The fields of a Service that publish it, or are valid only then.
 const EXTERNAL_FIELDS: [&str; 7] = [
@@ -123,6 +124,7 @@ impl Objects {
         gateway.retain(|key, _| key.starts_with(PREFIX));
         Exposure {
             port: port(&service["ports"][0]["targetPort"]).or(port(&service["ports"][0]["port"])),
+            protocol: HttpProtocol::of(&self.service),
             node_port: match is_published {
                 true => NodePort::Any,
                 false => NodePort::Closed,
@@ -197,7 +199,7 @@ impl Objects {
     pub fn with(&self, wanted: &Exposure, resets: bool, preferred: Option<u16>) -> Self {
         let mut next = self.clone();
         match wanted.port {
-            Some(port) => next.set_service(port, wanted.node_port, resets, preferred),
+            Some(port) => next.set_service(port, wanted, resets, preferred),
             None => next.service = Value::Null,
         }
         if wanted.port.is_some() && !wanted.domains.is_empty() {
@@ -215,23 +217,17 @@ impl Objects {
         json!({"apiVersion": api_version, "kind": kind.name(), "metadata": {"name": self.name, "labels": labels}})
     }
 
-    fn set_service(
-        &mut self,
-        port: u16,
-        node_port: NodePort,
-        resets: bool,
-        preferred: Option<u16>,
-    ) {
+    fn set_service(&mut self, port: u16, wanted: &Exposure, resets: bool, preferred: Option<u16>) {
         let (live, number) = (self.exposure(), self.node_port());
         if self.service.is_null() {
             self.service = self.empty("v1", Kind::Service);
         }
-        let spec = &mut self.service["spec"];
-        if resets || live.port != Some(port) {
-            spec["selector"] = json!({APPLICATION: self.name});
-            spec["ports"] = json!([{"protocol": "TCP", "port": port, "targetPort": port}]);
+        if resets || (live.port, live.protocol) != (Some(port), wanted.protocol) {
+            self.service["spec"]["selector"] = json!({APPLICATION: self.name});
+            ports::set(&mut self.service, port, wanted.protocol);
         }
-        let number = match node_port {
+        let spec = &mut self.service["spec"];
+        let number = match wanted.node_port {
             NodePort::Fixed(number) => Some(number),
             NodePort::Any if live.has_node_port() && !resets && number.is_none() => return,
             NodePort::Any => number.or(preferred),

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::exposure::{Exposure, Invalid, NodePort, annotation, is_default};
 use crate::objects::Objects;
+use crate::ports::HttpProtocol;
 use crate::request::{Request, STATUS};
 
 /// Why a Deployment has its template.
@@ -331,6 +332,12 @@ impl Status {
             // The Service has one port, which moves as soon as a new pod can take requests.
             let moved = self.target.port.filter(|_| stage == Stage::Started);
             wanted.port = moved.or(previous.port);
+            wanted.protocol = match self.target.protocol {
+                _ if moved.is_none() => previous.protocol,
+                // This suits the pods of both releases.
+                Some(_) if previous.protocol != self.target.protocol => Some(HttpProtocol::Http),
+                protocol => protocol,
+            };
         }
         if stage < Stage::Complete {
             let was_reachable = wanted.is_reachable();
@@ -393,7 +400,10 @@ impl Status {
                 true
             }
             // The port returns if the new pods fail.
-            Stage::Started => port.is_some_and(|port| port != self.target.port),
+            Stage::Started => self
+                .previous
+                .iter()
+                .any(|one| (one.port, one.protocol) != (self.target.port, self.target.protocol)),
             // Nodes refuse requests while a private pod of a deleted application terminates.
             Stage::Replaced => port == Some(None) && self.target.port.is_some(),
             _ => false,

@@ -276,3 +276,27 @@ fn a_declaration_that_would_not_protect_is_invalid() {
         assert!(Exposure::of(&template(&declared)).is_err(), "{declared}");
     }
 }
+
+#[test]
+fn a_protocol_follows_the_pods_that_serve() {
+    let server = |protocol| Exposure {
+        port: Some(3000),
+        protocol,
+        ..public("a")
+    };
+    let (http, grpc) = (Some(HttpProtocol::Http), Some(HttpProtocol::Grpc));
+    let mut app = App::deployed(&server(None));
+    let plain = app.objects.service["spec"].clone();
+    for (before, meanwhile, after) in [(None, http, http), (http, http, grpc), (grpc, None, None)] {
+        assert_eq!(app.begin(Some(&server(after)), &project()), server(before));
+        assert_eq!(app.reach(Stage::Started, &[]), server(meanwhile));
+        assert_eq!(app.reach(Stage::Starting, &[]), server(before));
+        assert_eq!(app.reach(Stage::Complete, &[]), server(after));
+        assert_eq!(
+            app.objects.service["spec"]["ports"][1]["port"],
+            json!(after.map(|_| 80))
+        );
+    }
+    assert_eq!(app.objects.service["spec"], plain);
+    assert!(app.objects.service["metadata"]["annotations"][HTTP_PORTS].is_null());
+}
