@@ -18,6 +18,9 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The exit code of a shell that cannot find a program.
 const NOT_FOUND: i32 = 127;
 
+/// The node sets these, so a snapshot that has read them would be of no use.
+const POD_VARIABLES: [&str; 2] = ["HOSTNAME", "KUBERNETES_SERVICE_HOST"];
+
 /// The steps that build a project.
 #[derive(Debug, PartialEq)]
 pub struct Build {
@@ -44,7 +47,9 @@ impl Build {
     ///
     /// # Errors
     /// If the Spin manifest is invalid, or `build.watch` has no effect.
-    pub fn of(project: &Project, variables: Vec<String>) -> anyhow::Result<Option<Self>> {
+    pub fn of(project: &Project, mut variables: Vec<String>) -> anyhow::Result<Option<Self>> {
+        variables.extend(project.file.image.env.keys().cloned());
+        variables.extend(POD_VARIABLES.map(str::to_owned));
         let (file, directory) = (&project.file, &project.directory);
         let (mut commands, mut sources) = (Vec::new(), Vec::new());
         if let Some(command) = &file.build_command {

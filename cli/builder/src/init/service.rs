@@ -47,7 +47,7 @@ impl Service {
             .or(port);
         let problem = match (chosen, protocol) {
             (None, None) => Some(
-                "found no server, so it runs as a worker; if it listens, set `port`".to_owned(),
+                "found no server, so it is kept running as a worker; replace `worker` with `port` if it listens, or remove it to run it once".to_owned(),
             ),
             (None, Some(_)) => Some(format!(
                 "found no port; unless it listens on $PORT or {DEFAULT_PORT}, change `port`"
@@ -71,6 +71,8 @@ impl Service {
                     "port {other}: only {chosen} is exposed; change `port`, or add a Service for it"
                 )
             }));
+        } else {
+            service.keys = "worker = true\n".to_owned();
         }
         service
     }
@@ -207,6 +209,7 @@ mod tests {
             ("EXPORT 82", Some(81), http, (Some(81), http, 1)),
         ] {
             let (file, warnings) = settings(lines, port, protocol);
+            assert_eq!(file.worker, file.port.is_none());
             assert_eq!(
                 (file.port, file.protocol, warnings.len()),
                 expected,

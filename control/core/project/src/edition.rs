@@ -72,8 +72,6 @@ pub struct Defaults {
     pub bucket_scope: Option<BucketScope>,
     /// For a command that the adapter builds, if it has a port.
     pub protocol: Option<Protocol>,
-    /// For a command that the adapter builds, if it has none.
-    pub worker: bool,
 }
 
 impl Defaults {
@@ -92,7 +90,6 @@ impl Defaults {
         let is_command = adapter.is_some_and(Adapter::builds_command);
         Ok(Self {
             protocol: (selects("protocol")? && is_command).then_some(Protocol::Http),
-            worker: selects("worker")? && is_command,
             rollout_check: selects("rollout-check")?,
             protect_event_paths: selects("protect-event-paths")?,
             https_only: selects("gateway.https-only")?,
