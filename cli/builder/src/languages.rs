@@ -1,10 +1,15 @@
 //! The supported languages.
 
 use crate::language::Language;
-use crate::{python, rust, typescript};
+use crate::{python, rust, tokio, typescript};
 
 /// Of two handlers at the same depth in a project, `euston init` takes that of the earlier language.
-pub const ALL: &[Language] = &[rust::LANGUAGE, python::LANGUAGE, typescript::LANGUAGE];
+pub const ALL: &[Language] = &[
+    rust::LANGUAGE,
+    tokio::LANGUAGE,
+    python::LANGUAGE,
+    typescript::LANGUAGE,
+];
 
 /// The language with this [`Language::name`].
 pub fn named(name: &str) -> Option<&'static Language> {

@@ -17,6 +17,7 @@ mod rust;
 pub mod server_code;
 mod site;
 pub mod template;
+mod tokio;
 pub mod toolchain;
 mod tree;
 mod typescript;

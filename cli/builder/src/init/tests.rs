@@ -240,10 +240,10 @@ fn what_cannot_work_is_named_with_its_place() {
     check_warnings(
         &[
             ("Cargo.toml", AXUM),
-            ("src/main.rs", "\naxum::serve(listener, app)"),
+            ("src/lib.rs", "\naxum::serve(listener, app)"),
         ],
         &[
-            "src/main.rs:2: tokio's server",
+            "src/lib.rs:2: tokio's server",
             "Cargo.toml: axum's default features",
             "Cargo.toml: remove tokio",
             "sqlx: ",

@@ -2,13 +2,13 @@
 
 use toml::{Table, Value};
 
+use super::package::{COMPONENT_SDKS, Package};
 use crate::handler::{
     Build, Handler, Limit, NO_THREADS, NO_WEBSOCKETS, code_warnings, package_warnings, shell_word,
 };
 use crate::tree::{self, Tree, is_within, join, parent};
 
 const OTHER_SERVERS: &[&str] = &["actix-web", "rocket", "warp", "poem", "salvo", "tide"];
-const COMPONENT_SDKS: &[&str] = &["spin-sdk", "wstd", "wasip2", "wasip3"];
 /// Those that compile for WASI.
 const TOKIO_FEATURES: &[&str] = &["sync", "macros", "io-util", "rt", "time"];
 
@@ -81,9 +81,17 @@ const ENTRY: &str = r#"Add this to Cargo.toml:
 "#;
 
 pub(crate) fn find(tree: &Tree) -> Option<Handler> {
-    let manifests = tree.named(|name| name == "Cargo.toml").into_iter();
-    let handlers = manifests
-        .filter_map(|(path, text)| package(tree, path, &Value::Table(text.parse::<Table>().ok()?)));
+    let mut packages = Package::all(tree);
+    // A program on tokio has its own adapter, and the packages without an SDK are its parts.
+    if packages
+        .iter()
+        .any(|one| !one.tokio_binaries(tree).is_empty())
+    {
+        packages.retain(|one| one.depends_on(COMPONENT_SDKS));
+    }
+    let handlers = packages
+        .iter()
+        .filter_map(|one| package(tree, one.path, &one.manifest));
     // The libraries of a workspace may use axum too.
     handlers.min_by_key(|handler| !tree.has(&join(parent(&handler.path), "src/main.rs")))
 }

@@ -145,6 +145,7 @@ fn the_builder_imports_only_lower_layers() {
             &["project"],
             &["adapter"],
             &["languages"],
+            &["tokio"],
             &["python", "rust", "typescript"],
             &["language"],
             &["docker", "handler"],

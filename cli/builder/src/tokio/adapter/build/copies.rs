@@ -29,12 +29,8 @@ pub struct Copies {
 
 impl Copies {
     pub fn new(cache: &Path) -> Result<Self> {
-        let inputs = (
-            RUNTIME,
-            RUNTIME_MANIFEST,
-            SUPPORTED,
-            include_str!("edit.rs"),
-        );
+        let edited = Vec::from_iter(SUPPORTED.iter().filter(|series| !series.edits.is_empty()));
+        let inputs = (RUNTIME, RUNTIME_MANIFEST, edited, include_str!("edit.rs"));
         let root = cache.join("tokio").join(system::fingerprint(inputs));
         create(&root.join("runtime"), |directory| {
             let mut files = RUNTIME.iter().chain(&[("Cargo.toml", RUNTIME_MANIFEST)]);

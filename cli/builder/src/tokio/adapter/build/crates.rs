@@ -46,6 +46,11 @@ pub const SUPPORTED: &[Series] = &[
     series("rustls-native-certs", V(0, 7, 3), V(0, 7, 3), NATIVE_CERTS.split_at(2).0),
     series("chrono", V(0, 4, 38), V(0, 4, 46), CHRONO),
     series("home", V(0, 5, 11), V(0, 5, 12), HOME),
+    series("whoami", V(2, 1, 3), V(2, 1, 3), &[]),
+    series("whoami", V(1, 6, 1), V(1, 6, 1), WHOAMI),
+    series("url", V(2, 5, 8), V(2, 5, 9), &[]),
+    series("tempfile", V(3, 24, 0), V(3, 27, 0), &[]),
+    series("rustix", V(1, 1, 4), V(1, 1, 7), &[]),
     series("tokio-postgres", V(0, 7, 19), V(0, 7, 19), &[]),
     series("aws-lc-rs", V(1, 20, 0), V(1, 20, 0), &[]),
 ];
@@ -185,4 +190,10 @@ const CHRONO: Edits = &[
 #[rustfmt::skip]
 const HOME: Edits = &[
     ("src/lib.rs", Append(r#"#[cfg(target_os = "wasi")] fn home_dir_inner() -> Option<PathBuf> { std::env::var_os("HOME").map(PathBuf::from) }"#)),
+];
+
+/// Its code for WASI needs nightly Rust, and sqlx 0.8 needs it.
+#[rustfmt::skip]
+const WHOAMI: Edits = &[
+    ("src/conversions.rs", Replace(r#"target_os = "wasi""#, r#"target_env = "p1""#)),
 ];

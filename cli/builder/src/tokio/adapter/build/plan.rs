@@ -61,11 +61,15 @@ fn check(package: &Package) -> Result<()> {
         let name = package.name.clone();
         return Err(Error::Unsupported { name, remedy });
     }
-    let Some(newest) = SUPPORTED.iter().find(|series| series.name == package.name) else {
+    let mut known = SUPPORTED
+        .iter()
+        .filter(|series| series.name == package.name);
+    let Some(newest) = known.clone().next() else {
         return Ok(());
     };
-    let needs_nothing = newest.edits.is_empty() && package.version > newest.tested;
-    match needs_nothing || SUPPORTED.iter().any(|series| contains(series, package)) {
+    let needs_nothing = known.clone().all(|series| series.edits.is_empty())
+        || (newest.edits.is_empty() && package.version > newest.tested);
+    match needs_nothing || known.any(|series| contains(series, package)) {
         true => Ok(()),
         false => Err(unsupported_version(package, newest.tested)),
     }

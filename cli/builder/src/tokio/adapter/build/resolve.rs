@@ -5,13 +5,15 @@ use std::path::Path;
 
 use crate::cargo::Cargo;
 use crate::copies::Copies;
-use crate::crates::SUPPORTED;
 use crate::error::{Error, Result};
 use crate::json::{self, Json};
 use crate::plan::{self, Step};
 use crate::system::{self, output, read_text, write};
 use crate::version::{self, Package, Version};
 use crate::workspace::Binary;
+
+/// Far more than the updates and edits of all series.
+const STEPS_MAX: usize = 200;
 
 /// Returns the packages that are compiled for WebAssembly.
 pub fn run(cargo: &Cargo, copies: &Copies, binary: &Binary) -> Result<BTreeSet<Package>> {
@@ -61,8 +63,8 @@ fn settle(
     own: &[(&str, Version)],
     edited: &mut BTreeSet<Package>,
 ) -> Result<BTreeSet<Package>> {
-    // A series needs at most one update and one edit.
-    for _ in 0..=2 * SUPPORTED.len() {
+    let mut unlocked = BTreeSet::new();
+    for _ in 0..STEPS_MAX {
         write(&cargo.patches, patch_table(copies, edited))?;
         let mut tree = cargo.command("tree");
         tree.args([
@@ -74,16 +76,7 @@ fn settle(
         let packages = version::in_tree(&output(tree.args(binary.selection()))?);
         match plan::next(&packages, own, |package| copies.contains(package))? {
             Step::Build => return Ok(packages),
-            Step::Update(package, to) => {
-                let id = format!("{}@{}", package.name, package.version);
-                let updated =
-                    output(
-                        cargo
-                            .command("update")
-                            .args(["-q", &id, "--precise", &to.to_string()]),
-                    );
-                updated.map_err(|_| Error::Update(package.clone(), to))?;
-            }
+            Step::Update(package, to) => update(cargo, package, to, &mut unlocked)?,
             Step::Edit(edits) => {
                 let metadata = cargo.packages(&binary.features)?;
                 for (package, series) in edits {
@@ -99,6 +92,34 @@ fn settle(
         }
     }
     Err(Error::Unsettled)
+}
+
+/// Cargo does not update a locked package that is in conflict with the new version. That package is
+/// then updated instead, or all are (`None` in `unlocked`), and the next step tries again.
+fn update(
+    cargo: &Cargo,
+    package: &Package,
+    to: Version,
+    unlocked: &mut BTreeSet<Option<String>>,
+) -> Result<()> {
+    let mut command = cargo.command("update");
+    command.args(["-q", &package.id(), "--precise", &to.to_string()]);
+    let result = command.output().map_err(Error::at(Path::new("cargo")))?;
+    if result.status.success() {
+        return Ok(());
+    }
+    let message = String::from_utf8_lossy(&result.stderr);
+    if let Some(other) = version::in_conflict(&message) {
+        for scope in [Some(other.id()), None] {
+            let mut command = cargo.command("update");
+            command.args(&scope);
+            if unlocked.insert(scope) && command.output().is_ok_and(|done| done.status.success()) {
+                return Ok(());
+            }
+        }
+    }
+    eprint!("{message}");
+    Err(Error::Update(package.clone(), to))
 }
 
 fn directory<'a>(metadata: &'a Json, package: &Package) -> Option<&'a Path> {

@@ -33,6 +33,18 @@ pub struct Package {
     pub source: Option<String>,
 }
 
+impl Package {
+    pub fn id(&self) -> String {
+        format!("{}@{}", self.name, self.version)
+    }
+}
+
+/// Reads the error of a failed resolution.
+pub fn in_conflict(message: &str) -> Option<Package> {
+    let rest = message.split_once("previously selected package `")?.1;
+    in_tree(rest.split_once('`')?.0).pop_first()
+}
+
 /// Reads the lines of `cargo tree --prefix none`: `NAME vVERSION [(SOURCE)] [(*)]`.
 pub fn in_tree(text: &str) -> BTreeSet<Package> {
     let package = |line: &str| {

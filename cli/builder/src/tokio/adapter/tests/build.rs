@@ -31,7 +31,7 @@ fn old_crates_are_updated_before_any_is_edited_or_rejected() {
         "2 edited",
     );
     check(
-        "tokio v1.55.1 (/my cache) (*), reqwest v0.99.0, home v1.0.0 (/app)",
+        "tokio v1.55.1 (/my cache) (*), reqwest v0.99.0, url v1.7.2, home v1.0.0 (/app)",
         "ready",
     );
 }
@@ -52,6 +52,12 @@ fn what_cannot_be_built_is_named() {
     );
     check("openssl-sys v0.9.1", "rustls");
     check("actix-server v2.6.0", "threads");
+}
+
+#[test]
+fn the_package_in_conflict_is_found() {
+    let message = "required by package `a v1.0.0`\n  previously selected package `tower v0.5.1`\n";
+    assert_eq!(version::in_conflict(message).unwrap().id(), "tower@0.5.1");
 }
 
 #[test]
@@ -131,6 +137,11 @@ fn any_text_survives_json_and_truncated_json_is_rejected() {
 fn the_manual_lists_each_series() {
     let manual = include_str!("../../../../../../docs/guides/tokio.md");
     for series in SUPPORTED {
+        if series.edits.is_empty() {
+            let version = format!("{} {}", series.name, series.oldest);
+            assert!(manual.contains(&version), "{version}");
+            continue;
+        }
         let mut rows = manual
             .lines()
             .filter(|row| row.starts_with(&format!("| {} |", series.name)));
