@@ -14,6 +14,7 @@ mod events;
 mod harness;
 mod life;
 mod migrations;
+mod process;
 mod reload;
 mod servers;
 mod shop;

@@ -93,10 +93,11 @@ impl Agent {
         let orderly = async {
             self.node.shutdown.cancel();
             self.stops.request_links.cancel();
-            self.stops.socket_links.cancel();
             self.manager.tasks.close();
             self.manager.tasks.wait().await;
             self.databases.stop().await;
+            self.workers.launcher.succession.flushed().await;
+            self.stops.socket_links.cancel();
             self.feeds.cancel();
             let gateway = self.network_sync.gateway.shutdown(timeout);
             self.manager.links.close();
@@ -110,6 +111,7 @@ impl Agent {
                 "the agent did not shut down in time; cancelling its remaining tasks"
             );
         }
+        self.stops.socket_links.cancel();
         self.feeds.cancel();
     }
 }

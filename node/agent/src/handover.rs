@@ -233,6 +233,7 @@ impl Agent {
             net.migration().keep_only(overlapping.values().copied());
             succession.stop_exclusive.cancel();
             tokio::join!(each_pod, shared_parts, api_stopped.cancelled());
+            succession.flushed().await;
             self.stops.socket_links.cancel();
             report(HandoverStep::Released);
         };

@@ -421,6 +421,16 @@ impl Manager {
         workers.values().filter_map(withdraw).collect()
     }
 
+    /// The addresses of the pods with a container that does not handle the stop signal.
+    pub(crate) fn without_stop_handlers(&self) -> Vec<IpAddr> {
+        let address = |handle: &Handle| {
+            let published = handle.published.borrow();
+            let mut live = published.live.iter();
+            (published.ip).filter(|_| live.any(|(_, one)| !one.application.handles_stop()))
+        };
+        self.workers.lock().values().filter_map(address).collect()
+    }
+
     /// The uids of all pods that have a worker, and their addresses.
     pub(crate) fn addresses(&self) -> AHashMap<Arc<str>, Option<IpAddr>> {
         let workers = self.workers.lock();

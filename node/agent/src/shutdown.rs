@@ -21,7 +21,8 @@ const STATUS_MAX: Duration = Duration::from_secs(2);
 /// Pods of this priority and above end last.
 const CRITICAL: i32 = 2_000_000_000;
 
-/// Takes the pods out of the endpoints, and waits until their connections are idle. They keep running.
+/// Takes the pods out of the endpoints, and waits until their connections are idle, unless they handle the stop signal. They
+/// keep running.
 pub(crate) async fn withdraw(net: &Arc<PodNet>, heartbeat: &HeartbeatClient, manager: &Manager) {
     let addresses = manager.withdraw();
     let table = net.table();
@@ -36,7 +37,8 @@ pub(crate) async fn withdraw(net: &Arc<PodNet>, heartbeat: &HeartbeatClient, man
     };
     // Other nodes retry a request that a stopped pod refuses, so a failure here loses none.
     heartbeat.offline().unless(timeout(limit, withdrawn)).await;
-    join_all(addresses.iter().map(|ip| net.quiet(*ip, DRAIN_MAX))).await;
+    let drained = manager.without_stop_handlers();
+    join_all(drained.iter().map(|ip| net.quiet(*ip, DRAIN_MAX))).await;
 }
 
 /// Terminates all pods, critical ones last, if a shutdown grace period is set.

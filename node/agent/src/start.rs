@@ -31,6 +31,7 @@ use crate::standby::logs::StandbyLogs;
 use crate::status_writer::StatusWriter;
 use crate::succession::{Succession, Supervision};
 use crate::volumes::populate::{self, VolumeManager, VolumeSources};
+use crate::volumes::system_files::SystemFiles;
 use crate::worker::WorkerContext;
 use crate::{
     capabilities, checkpoint, events, handover, heartbeat, images, launch, layout, metrics, node,
@@ -45,7 +46,7 @@ use euston_network::{
 use euston_runtime::disk::on_disk;
 use euston_runtime::{ContainerRuntime, DataLogClient};
 use euston_sandbox::{Runtime, RuntimeConfig};
-use euston_tls::{ClientAuth, HttpsClient, ServeLimits};
+use euston_tls::{ClientAuth, HttpsClient, Renewable, ServeLimits, Trust};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::net::SocketAddr;
@@ -143,13 +144,17 @@ impl Agent {
             .with_credential_providers(config.credential_providers.clone())
             .with_changing_cluster_hosts(servers, {
                 let ca_pem = config.ca_pem.clone();
-                Arc::new(move || euston_tls::Trust::latest(&ca_pem))
+                Arc::new(move || Trust::latest(&ca_pem))
             }),
         )
         .map_err(data_dir)?;
         let tls =
             euston_tls::server_config(&config.ca_pem, &config.identity, ClientAuth::Required)?;
         let outbound = HttpsClient::new(&config.ca_pem, Some(&config.identity))?;
+        let trust = match Renewable::find(&config.identity) {
+            Some(identity) => identity.trust().clone(),
+            None => Trust::new(&config.ca_pem)?,
+        };
 
         let table = Arc::new(ServiceTable::new(&config.node_name));
         if config.expose_loopback {
@@ -290,7 +295,7 @@ impl Agent {
             resumed.cancel();
         }
         tasks.spawn(handover::remove_old_copies(copies, predecessor));
-        spawn_storage(&node, &workers, &informers, &mut tasks);
+        spawn_storage(&node, &workers, &informers, trust, &mut tasks);
         let manager = spawn_pods(&node, &workers, &informers, &mut tasks);
         let watches = informers.clone();
         tasks.spawn(node::keep_registered(
@@ -437,6 +442,7 @@ fn worker_context(
         images: node.images.clone(),
         configs,
         volumes: volumes.clone(),
+        system_files: SystemFiles::new(&config.data_dir),
         fields,
         links: ServiceLinks::default(),
         net: net.clone(),
@@ -503,6 +509,7 @@ fn spawn_storage(
     node: &LocalNode,
     workers: &WorkerContext,
     informers: &Informers,
+    trust: Trust,
     tasks: &mut JoinSet<()>,
 ) {
     let (pods, shutdown) = (|| informers.pods.clone(), || node.shutdown.clone());
@@ -515,6 +522,8 @@ fn spawn_storage(
         pods(),
         shutdown(),
     ));
+    let system_files = workers.launcher.system_files.clone().maintain(trust);
+    tasks.spawn(shutdown().run_until_cancelled_owned(system_files).map(drop));
     tasks.spawn(populate::run(workers.volumes.clone()));
     let images_dir = node.config.data_dir.join("images");
     let budget = node.config.image_disk_bytes;

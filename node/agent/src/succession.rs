@@ -61,6 +61,9 @@ pub(crate) struct Uses {
     pub(crate) claims: bool,
 }
 
+/// The time for a command's last bytes to leave the node.
+const FLUSH: Duration = Duration::from_millis(200);
+
 /// The state of both directions.
 #[derive(Default)]
 pub(crate) struct Succession {
@@ -78,6 +81,8 @@ pub(crate) struct Succession {
     /// Cancelled when the other pods are to stop.
     pub(crate) stop_exclusive: CancellationToken,
     pub(crate) stop_overlapping: CancellationToken,
+    /// When the last command exited on the stop signal, at a handover or a shutdown.
+    pub(crate) last_exit: Mutex<Option<Instant>>,
 }
 
 impl Succession {
@@ -102,6 +107,14 @@ impl Succession {
             exclusive,
             held_back: held_back.iter().filter_map(until).collect(),
             ..Self::default()
+        }
+    }
+
+    /// Waits until the connections of commands that have exited may be cut.
+    pub(crate) async fn flushed(&self) {
+        let last_exit = *self.last_exit.lock();
+        if let Some(exited) = last_exit {
+            tokio::time::sleep_until((exited + FLUSH).into()).await;
         }
     }
 

@@ -175,13 +175,28 @@ impl Application {
         }
     }
 
-    /// Drains, stops and waits for the exit. Requests and messages in flight are cancelled after `grace`. Wasm has no
-    /// signals, so a command ends immediately.
+    /// Drains, stops and waits for the exit. Requests and messages in flight are cancelled after `grace`. For a
+    /// command, see [`Container::stop`].
     pub async fn stop(&self, grace: Duration) {
         let began = Instant::now();
         self.drain(grace).await;
         let left = grace.saturating_sub(began.elapsed());
         self.0.container.stop(left).await;
+    }
+
+    /// See [`Container::handles_stop`].
+    pub fn handles_stop(&self) -> bool {
+        self.0.container.handles_stop()
+    }
+
+    /// See [`Container::is_process`].
+    pub fn is_process(&self) -> bool {
+        self.0.container.is_process()
+    }
+
+    /// See [`Container::listened`].
+    pub async fn listened(&self, ports: &[u16]) -> bool {
+        self.0.container.listened(ports).await
     }
 
     /// Ends it immediately, with code 137. Does not wait.

@@ -81,6 +81,11 @@ impl ApplicationImage {
         }
     }
 
+    /// Whether it is a Spin application.
+    pub fn has_manifest(&self) -> bool {
+        self.manifest.is_some()
+    }
+
     /// Whether it runs once and exits. Any other application waits for events until it is stopped.
     pub fn is_command(&self) -> bool {
         self.triggers.contains(&COMMAND)

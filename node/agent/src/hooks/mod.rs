@@ -54,6 +54,13 @@ pub(crate) async fn check(
         Some(ip) => Ok(SocketAddr::new(ip, port)),
         None => Err(ProbeError::Errored("the pod has no address".into())),
     };
+    let application = &target.container.application;
+    if let Check::Http { port, .. } | Check::Grpc { port, .. } | Check::Listening { port } = check
+        && application.is_process()
+    {
+        // The first probe comes sooner than a server can listen.
+        let _ = tokio::time::timeout(timeout, application.listened(&[*port])).await;
+    }
     match check {
         Check::Exec(command) => command::run(target, command, timeout).await,
         Check::Listening { port } => {
@@ -61,13 +68,14 @@ pub(crate) async fn check(
             // Wait for a container that is about to listen, so that it becomes ready now instead of
             // at its next probe.
             let listens = async {
-                while !target.net.is_listening(to) && target.container.application.exit().is_none()
-                {
+                while !target.net.is_listening(to) && application.exit().is_none() {
                     tokio::time::sleep(LISTEN_POLL).await;
                 }
             };
-            // Only the state after the wait matters.
-            let _ = tokio::time::timeout(timeout, listens).await;
+            if !application.is_process() {
+                // Only the state after the wait matters.
+                let _ = tokio::time::timeout(timeout, listens).await;
+            }
             match target.net.is_listening(to) {
                 true => Ok(()),
                 false => Err(ProbeError::Failed(format!(

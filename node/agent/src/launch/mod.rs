@@ -31,6 +31,7 @@ use crate::pod::state::HoldReason;
 use crate::standby::logs::StandbyLogs;
 use crate::succession::Succession;
 use crate::volumes::populate::VolumeManager;
+use crate::volumes::system_files::SystemFiles;
 use euston_client::EventRecorder;
 use euston_network::PodNet;
 use euston_runtime::{CapabilityPolicies, ContainerRuntime};
@@ -55,6 +56,7 @@ pub(crate) struct Launcher {
     pub(crate) images: Images,
     pub(crate) configs: Arc<Configs>,
     pub(crate) volumes: Arc<VolumeManager>,
+    pub(crate) system_files: Arc<SystemFiles>,
     pub(crate) fields: NodeFields,
     pub(crate) links: ServiceLinks,
     pub(crate) net: Arc<PodNet>,

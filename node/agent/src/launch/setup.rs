@@ -11,6 +11,7 @@ use crate::pod::bound::BoundPod;
 use crate::pod::desired::{PullPolicy, as_container};
 use crate::pod::{namespace, spec_of};
 use crate::volumes::populate::{self, Part};
+use crate::volumes::system_files::Provided;
 use crate::volumes::{self, Content, layer};
 use euston_client::reference;
 use euston_runtime::Limits;
@@ -55,35 +56,59 @@ impl ContainerSetup {
         self.env.add_defaults(config);
     }
 
-    /// Takes the mounts out, and puts a root below `dir` before them.
+    /// Takes the mounts out, and puts a root below `dir` before them and the node's system files after them.
     pub(super) async fn take_mounts(
         &mut self,
+        launcher: &Launcher,
         pod: &Pod,
         ip: IpAddr,
         image: &PreparedImage,
         dir: &Path,
         attempt: i32,
     ) -> Result<Vec<Mount>, String> {
-        let mut root = None;
+        let is_command = image.application.is_command();
+        let (mut root, mut system) = (None, Provided::default());
         if image.opens_files() {
             let mut files = image.files();
+            // A Spin component sees only what its manifest and the pod name.
+            let has_system_files = !image.application.has_manifest();
+            if has_system_files {
+                system = launcher.system_files.provide(&self.mounted, files.as_ref());
+            }
+            // The node makes the TLS connections of handlers, and a copy would outlive a rotation.
+            let ca_bundle = system.ca_bundle.filter(|_| is_command);
+            if ca_bundle.is_some() {
+                launcher.system_files.written().await?;
+            }
             if let Some(files) = &mut files {
                 files.mount_shared(&mut self.mounted);
             }
+            let hostname = launcher.fields.of_pod(pod, Some(ip)).hostname()? + "\n";
             let base = layer::Base {
                 hosts: hosts::of_pod(pod, ip),
+                hostname: hostname.clone(),
+                ca_bundle: ca_bundle.clone(),
                 image: files,
                 work_dir: self.work_dir.clone(),
                 space: Some(self.space.clone()),
             };
             root = layer::root(dir, attempt, &self.container, &mut self.mounted, base);
+            if has_system_files {
+                let (has_root, bundle) = (root.is_some(), ca_bundle.as_deref());
+                let etc =
+                    layer::beside_root(dir, attempt, &self.mounted, has_root, hostname, bundle);
+                let etc =
+                    etc.map_err(|error| format!("cannot write the container's /etc: {error}"))?;
+                system.mounts.extend(etc);
+            }
         }
-        if let Some(root) = root.as_ref().filter(|_| image.application.is_command()) {
+        if let Some(root) = root.as_ref().filter(|_| is_command) {
             layer::make_now(root).await?;
         }
         let mut mounts = Vec::from_iter(root);
         mounts.append(&mut self.mounted.mounts);
         mounts.append(&mut self.mounted.files);
+        mounts.append(&mut system.mounts);
         Ok(mounts)
     }
 

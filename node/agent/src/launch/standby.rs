@@ -58,7 +58,9 @@ impl GrantedStandby {
         let setup = setup::container(launcher, pod, &desired.name, dir, ip, Instant::now(), image);
         let mut setup = Box::pin(setup).await?;
         let own_dir = dir.join(&desired.name);
-        let mounts = setup.take_mounts(pod, ip, image, &own_dir, 0).await?;
+        let mounts = setup
+            .take_mounts(launcher, pod, ip, image, &own_dir, 0)
+            .await?;
         let settings = setup.take_settings(&launcher.configs, pod, image);
         let connections = Connections {
             role: Role::Standby,

@@ -151,7 +151,9 @@ impl Launcher {
         let own_dir = dir.join(&desired.name);
         let predecessor = self.succession.running_predecessor();
         remove_earlier_attempts(&own_dir, attempt, predecessor).await;
-        let mounts = setup.take_mounts(pod, ip, &image, &own_dir, attempt).await;
+        let mounts = setup
+            .take_mounts(self, pod, ip, &image, &own_dir, attempt)
+            .await;
         let mut mounts = mounts.map_err(config_error)?;
         let given = mounts.len();
         let termination_message = image.application.is_command().then(|| {

@@ -66,6 +66,8 @@ pub(crate) struct DesiredContainer {
     pub(crate) chosen: bool,
     /// Its ports if it is an HTTP server; the first is the primary one.
     pub(crate) ports: Box<[u16]>,
+    /// Its spec has a TCP port, so `ports` is not the default.
+    pub(crate) declares_ports: bool,
     pub(crate) handlers: Handlers,
     pub(crate) resources: Resources,
     /// Why this node cannot run the container, if so. It is then not started.
@@ -106,8 +108,8 @@ impl DesiredState {
     }
 }
 
-/// The ports for TCP that a container names, each once, or the default one.
-fn http_ports(container: &core::Container) -> Box<[u16]> {
+/// The ports for TCP that a container names, each once.
+fn tcp_ports(container: &core::Container) -> Vec<u16> {
     let mut ports = Vec::new();
     for port in container.ports.iter().flatten() {
         let number = u16::try_from(port.container_port).ok();
@@ -117,10 +119,7 @@ fn http_ports(container: &core::Container) -> Box<[u16]> {
             ports.push(number);
         }
     }
-    if ports.is_empty() {
-        ports.push(DEFAULT_PORT);
-    }
-    ports.into()
+    ports
 }
 
 impl DesiredContainer {
@@ -129,13 +128,17 @@ impl DesiredContainer {
             Ok(handlers) => (handlers, None),
             Err(why) => (Handlers::default(), Some(why)),
         };
+        let mut ports = tcp_ports(container);
+        let declares_ports = !ports.is_empty();
+        ports.extend((!declares_ports).then_some(DEFAULT_PORT));
         Self {
             name: container.name.clone(),
             role,
             restart: RestartRules::new(restart, container.restart_policy_rules.as_ref()),
             pull: PullPolicy::parse(container.image_pull_policy.as_deref()),
             chosen: container.command.is_some() || container.args.is_some(),
-            ports: http_ports(container),
+            ports: ports.into(),
+            declares_ports,
             image: container.image.clone().unwrap_or_default(),
             handlers,
             resources: Resources::of(container),

@@ -71,7 +71,7 @@ impl Plan {
 /// A terminating pod keeps serving while Services still list it, for at most this long and half of
 /// its grace period; the rest is for in-flight requests. Tables catch up within a few hundred
 /// milliseconds, and this allows for a slow API server.
-const WITHDRAW_MAX: Duration = Duration::from_secs(5);
+pub(crate) const WITHDRAW_MAX: Duration = Duration::from_secs(5);
 
 /// The result of the pod as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -82,6 +82,15 @@ impl ProbeRun {
         self.next.filter(|_| !self.in_flight)
     }
 
+    /// Makes the next probe due now if the last one failed. Its result replaces that failure, so that the threshold is not
+    /// reached in fewer periods.
+    pub(crate) fn retry(&mut self, now: Duration) {
+        if self.bad > 0 && !self.in_flight {
+            self.bad -= 1;
+            self.next = Some(now);
+        }
+    }
+
     /// Notes that a probe was sent.
     pub(crate) fn sent(&mut self) {
         self.in_flight = true;

@@ -93,6 +93,10 @@ pub(crate) struct Run {
     pub(crate) must_be_ready: bool,
     /// An MQTT or Redis trigger has never been subscribed.
     pub(crate) awaits_subscription: bool,
+    /// It is a server that has not listened yet.
+    pub(crate) awaits_listener: bool,
+    /// It is about to get the stop signal for a restart, and will then refuse requests.
+    pub(crate) is_withdrawn: bool,
     /// A resize that is in progress or has failed.
     pub(crate) resize: Option<Resize>,
     /// It was killed while it was being stopped.
@@ -122,9 +126,18 @@ impl Run {
             must_start: handlers.startup.is_some(),
             must_be_ready: handlers.readiness.is_some(),
             awaits_subscription: false,
+            awaits_listener: false,
+            is_withdrawn: false,
             resize: None,
             killed: false,
         }
+    }
+
+    /// Records that it listens. Probes that failed before are due now.
+    pub(crate) fn listens(&mut self, now: Duration) {
+        self.awaits_listener = false;
+        self.startup.retry(now);
+        self.readiness.retry(now);
     }
 
     pub(crate) fn started(&self) -> bool {
@@ -134,6 +147,8 @@ impl Run {
     pub(crate) fn ready(&self) -> bool {
         self.started()
             && !self.awaits_subscription
+            && !self.awaits_listener
+            && !self.is_withdrawn
             && (!self.must_be_ready || self.readiness.verdict() == Some(true))
     }
 

@@ -6,6 +6,7 @@
 use super::ContainerMounts;
 use super::image_files::{self, ImageFiles};
 use super::space::reserve_copy;
+use super::system_files::{CA_BUNDLE, CERTIFICATES};
 use crate::env::hosts::{self, Hosts};
 use cap_std::ambient_authority;
 use cap_std::fs::Dir;
@@ -36,6 +37,10 @@ fn tenant(layer: &Path) -> Tenant {
 pub(crate) struct Base {
     /// The entries of `/etc/hosts`.
     pub(crate) hosts: Hosts,
+    /// The contents of `/etc/hostname`.
+    pub(crate) hostname: String,
+    /// The node's CA bundle, if it has to be copied.
+    pub(crate) ca_bundle: Option<PathBuf>,
     pub(crate) image: Option<ImageFiles>,
     /// Created if it is missing, as container runtimes do.
     pub(crate) work_dir: Option<String>,
@@ -71,6 +76,8 @@ fn make(layer: &Path, contents: &Contents) -> io::Result<()> {
 fn fill(fresh: &Path, contents: &Contents) -> io::Result<()> {
     let Base {
         hosts,
+        hostname,
+        ca_bundle,
         image,
         work_dir,
         space,
@@ -102,6 +109,7 @@ fn fill(fresh: &Path, contents: &Contents) -> io::Result<()> {
     }
     if root.is_dir("etc") {
         root.write(vacate(&root, Path::new("etc/hosts"))?, hosts::file(hosts))?;
+        root.write(vacate(&root, Path::new("etc/hostname"))?, hostname)?;
     }
     for files in &contents.files {
         let inner = Path::new(files.guest.trim_start_matches('/'));
@@ -118,10 +126,57 @@ fn fill(fresh: &Path, contents: &Contents) -> io::Result<()> {
             }
         }
     }
+    if let Some(bundle) = ca_bundle.as_ref().filter(|_| root.is_dir(CERTIFICATES)) {
+        add_file(&root, CA_BUNDLE, || fs::read(bundle))?;
+    }
     match work_dir {
         Some(dir) if image.is_some() => link_work_dir(&root, dir, &contents.points),
         _ => Ok(()),
     }
+}
+
+/// Writes a file unless its name is taken.
+fn add_file(dir: &Dir, path: &str, read: impl FnOnce() -> io::Result<Vec<u8>>) -> io::Result<()> {
+    match dir.symlink_metadata(path) {
+        Ok(_) => Ok(()),
+        Err(_) => dir.write(path, read()?),
+    }
+}
+
+/// Provides the host name and the CA bundle where the root cannot: there is none, or a directory of single files hides its own.
+/// Returns a read-only `/etc` if the container has no other.
+pub(crate) fn beside_root(
+    container_dir: &Path,
+    attempt: i32,
+    seen: &ContainerMounts,
+    has_root: bool,
+    hostname: String,
+    ca_bundle: Option<&Path>,
+) -> io::Result<Option<Mount>> {
+    let open = |path: &Path| Dir::open_ambient_dir(path, ambient_authority());
+    let find = |dir: &str| {
+        seen.file_dirs()
+            .find(|mount| mount.guest.strip_prefix('/') == Some(dir))
+    };
+    if let Some((files, bundle)) = find(CERTIFICATES).zip(ca_bundle) {
+        add_file(&open(files.host.path())?, "ca-certificates.crt", || {
+            fs::read(bundle)
+        })?;
+    }
+    let hostname = Mutex::new(hostname);
+    let make = move |etc: &Path| {
+        let hostname = hostname.lock();
+        fs::create_dir_all(etc)?;
+        add_file(&open(etc)?, "hostname", || Ok(hostname.clone().into()))
+    };
+    if let Some(files) = find("etc") {
+        return make(files.host.path()).map(|()| None);
+    }
+    Ok((!has_root && !seen.covers("/etc")).then(|| Mount {
+        host: HostDir::made(place(container_dir, attempt), make),
+        guest: "/etc".to_owned(),
+        read_only: true,
+    }))
 }
 
 /// Links the working directory's entries into `/`, where their names are free. Guests built on wasi-libc resolve
@@ -245,9 +300,8 @@ mod tests {
             };
             let base = Base {
                 hosts: hosts.clone(),
-                image: None,
-                space: None,
                 work_dir: Some("/srv/app/".into()),
+                ..Base::default()
             };
             let root = root(dir.path(), 3, &container, &mut seen, base);
             assert_eq!(root.is_some(), expect, "{mounts:?}");

@@ -9,7 +9,7 @@
 //! - [`claims`] resolves a PersistentVolumeClaim, and [`local_path`] manages this node's local
 //!   volumes.
 //! - [`mounts`] is a container's view of the volumes, and [`layer`] its root directory.
-//!   [`standby`] keeps both for a warm standby.
+//!   [`standby`] keeps both for a warm standby. [`system_files`] adds CAs and time zones.
 //! - [`space`] refuses writes that would fill a disk or exceed a claim.
 //! - [`limits`] evicts pods that store too much, and [`orphans`] removes the directories of deleted
 //!   pods.
@@ -26,6 +26,7 @@ pub(crate) mod orphans;
 pub(crate) mod populate;
 pub(crate) mod space;
 mod standby;
+pub(crate) mod system_files;
 pub(crate) mod tokens;
 pub(crate) mod tree;
 

@@ -99,6 +99,30 @@ pub(crate) struct ContainerMounts {
     pub(crate) live_files: Vec<String>,
 }
 
+impl ContainerMounts {
+    fn is_of_files(&self, mount: &Mount) -> bool {
+        self.live_files.contains(&mount.guest)
+    }
+
+    /// Whether a volume is mounted at this guest path or above it.
+    pub(super) fn covers(&self, path: &str) -> bool {
+        let mut volumes = self.mounts.iter().filter(|mount| !self.is_of_files(mount));
+        volumes.any(|mount| Path::new(path).starts_with(&mount.guest))
+    }
+
+    /// The private directories that hold single files.
+    pub(super) fn file_dirs(&self) -> impl Iterator<Item = &Mount> {
+        let live = self.mounts.iter().filter(|mount| self.is_of_files(mount));
+        live.chain(&self.files)
+    }
+
+    /// Whether a single file is mounted below this guest path.
+    pub(super) fn has_files_in(&self, path: &str) -> bool {
+        self.file_dirs()
+            .any(|mount| Path::new(&mount.guest).starts_with(path))
+    }
+}
+
 /// A single-file mount.
 struct Single {
     /// Its parent directory in the guest, and its name there.

@@ -1,18 +1,14 @@
 //! Performs a pod's planned actions. Slow ones become operations that end in an event.
 
 use super::results::OperationResult;
+use super::stop::withdrawn;
 use super::{Slot, Worker};
 use crate::hooks::{self, ProbeError, Target};
 use crate::launch::{self, ContainerStart, GrantedStandby};
-use crate::pod::plan::{Action, StopReason};
+use crate::pod::plan::Action;
 use crate::pod::probe::ProbeKind;
 use crate::pod::state::{ContainerView, LifecycleEvent, Run};
 use euston_client::EventType;
-use std::time::{Duration, Instant};
-
-/// What a container has left for its end when its preStop hook took the whole grace period, as in
-/// Kubernetes.
-const AFTER_HOOK: Duration = Duration::from_secs(2);
 
 impl Worker {
     pub(super) fn act(&mut self, action: Action) {
@@ -53,13 +49,8 @@ impl Worker {
                     let starting =
                         standby.map(|standby| Box::pin(standby.start(&context.launcher)));
                     let withdrawing = async {
-                        if let Some(ip) = ip
-                            && context.net.table().takes_requests(ip)
-                        {
-                            let began = Instant::now();
-                            context.net.table().withdrawn(ip, at_most).await;
-                            let left = at_most.saturating_sub(began.elapsed());
-                            tokio::time::sleep(context.heartbeat.withdraw_margin().min(left)).await;
+                        if let Some(ip) = ip {
+                            withdrawn(&context, ip, at_most).await;
                         }
                     };
                     tokio::join!(futures::future::OptionFuture::from(starting), withdrawing);
@@ -234,68 +225,5 @@ impl Worker {
             outcome,
         };
         self.op(async { OperationResult::Event(event) });
-    }
-
-    fn stop(&mut self, index: usize, grace: Duration, why: StopReason) {
-        let slot = &mut self.slots[index];
-        let Some(running) = &slot.running else {
-            return;
-        };
-        let desired = &self.desire.containers[index];
-        let name = &desired.name;
-        let message = match why {
-            StopReason::Unhealthy(kind) => {
-                slot.fault = Some("stopped because its liveness or startup probe failed".into());
-                let kind = kind.name().to_ascii_lowercase();
-                format!("Container {name} failed {kind} probe, will be restarted")
-            }
-            StopReason::Changed => {
-                format!("Container {name} definition changed, will be restarted")
-            }
-            StopReason::Resized => format!("Container {name} resize requires restart"),
-            StopReason::PodRestarts => {
-                format!("Stopping container {name}: all containers of the pod are restarted")
-            }
-            StopReason::PodEnds | StopReason::NoLongerNeeded => {
-                format!("Stopping container {name}")
-            }
-        };
-        let container = running.live.clone();
-        self.event(EventType::Normal, "Killing", message);
-        let hook = desired.handlers.pre_stop.clone();
-        let (context, ip, about) = (self.context.clone(), self.observed.ip, self.about());
-        self.op(async move {
-            let application = &container.application;
-            if grace.is_zero() {
-                application.kill();
-                return OperationResult::Nothing;
-            }
-            application.unsubscribe();
-            let began = Instant::now();
-            let mut least = Duration::ZERO;
-            if let Some(hook) = hook {
-                let target = Target {
-                    net: &context.net,
-                    ip,
-                    container: &container,
-                };
-                if let Err(why) = hooks::run(target, &hook, grace).await {
-                    let message = format!("PreStopHook failed: {why}");
-                    context
-                        .events
-                        .event(&about, EventType::Warning, "FailedPreStopHook", message);
-                }
-                least = AFTER_HOOK;
-            }
-            let left = || grace.saturating_sub(began.elapsed()).max(least);
-            if application.listener().is_some() {
-                application.drain(left()).await;
-            } else if let (StopReason::PodEnds, Some(ip)) = (why, ip) {
-                context.net.quiet(ip, left()).await;
-            }
-            // The operation that waits for the container reports its exit.
-            application.stop(left()).await;
-            OperationResult::Nothing
-        });
     }
 }

@@ -1,8 +1,10 @@
 //! Ends a pod's worker, after the pod's deletion or at agent shutdown.
 
+use super::stop::drain_sockets;
 use super::{Worker, WorkerContext};
-use crate::launch::LOG_CLOSE;
+use crate::launch::{LOG_CLOSE, Running};
 use crate::pod::bound::BoundPod;
+use crate::pod::desired::Role;
 use crate::pod::state::EndCause;
 use crate::pod::status::phase;
 use crate::status_writer::PodId;
@@ -15,7 +17,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, Preconditions};
 use std::time::{Duration, Instant};
 
-/// At shutdown, for requests in flight and for connections to become idle.
+/// At shutdown, for requests in flight, for connections to become idle, and for commands to exit.
 pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(10);
 /// The last status has this long to arrive before the pod is deleted all the same.
 const LAST_STATUS: Duration = Duration::from_secs(10);
@@ -73,18 +75,31 @@ impl Worker {
         let is_handover = succession.wait_for_stop(&self.id.uid).await;
         let deadline = Instant::now() + self.desire.grace.min(DRAIN_MAX);
         let left = || deadline.saturating_duration_since(Instant::now());
-        if let Some(ip) = self.observed.ip.filter(|_| is_handover) {
-            self.context.net.quiet(ip, left()).await;
+        let (net, ip) = (&self.context.net, self.observed.ip);
+        let stop = |running: Running| async move {
+            let application = &running.live.application;
+            // At a shutdown, the other guests' connections were drained before.
+            if let Some(ip) = ip.filter(|_| is_handover || application.handles_stop()) {
+                drain_sockets(net, ip, application, left()).await;
+            }
+            let _ = tokio::time::timeout(left(), application.stop(left())).await;
+            application.kill();
+            if application.handles_stop() {
+                *succession.last_exit.lock() = Some(Instant::now());
+            }
+            running.log.close(LOG_CLOSE).await;
+        };
+        let (mut sidecars, mut others) = (Vec::new(), Vec::new());
+        for (desired, slot) in self.desire.containers.iter().zip(&mut self.slots) {
+            match desired.role {
+                Role::Sidecar => sidecars.extend(slot.running.take()),
+                _ => others.extend(slot.running.take()),
+            }
         }
-        let stops = self
-            .slots
-            .iter_mut()
-            .filter_map(|slot| slot.running.take())
-            .map(|running| async move {
-                let _ = tokio::time::timeout(left(), running.live.application.stop(left())).await;
-                running.log.close(LOG_CLOSE).await;
-            });
-        futures::future::join_all(stops).await;
+        futures::future::join_all(others.into_iter().map(stop)).await;
+        while let Some(sidecar) = sidecars.pop() {
+            stop(sidecar).await;
+        }
         tracing::debug!(pod = %self.id.name, phase = phase(&self.desire, &self.observed), "stopped the pod's containers and left the pod in the API");
     }
 }

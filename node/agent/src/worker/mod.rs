@@ -2,6 +2,7 @@
 //!
 //! - [`spec`] handles new versions of the pod's spec; [`act`] performs actions; [`results`] turns
 //!   their results into events.
+//! - [`listening`] makes a server ready when it listens, and [`stop`] stops a container.
 //! - [`confine`] stops containers when the capability policy changes.
 //! - [`returning`] keeps a pod in its Services while it starts again in a new process of the node.
 //! - [`report`] publishes the pod's state; [`end`] cleans up.
@@ -9,10 +10,12 @@
 mod act;
 mod confine;
 mod end;
+mod listening;
 mod report;
 mod results;
 mod returning;
 mod spec;
+mod stop;
 
 pub(crate) use end::{DRAIN_MAX, delete, remove_files};
 

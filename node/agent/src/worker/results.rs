@@ -17,6 +17,9 @@ use std::time::Duration;
 /// that takes this long is stuck.
 const POST_START_MAX: Duration = Duration::from_secs(3600);
 
+/// 128 + SIGKILL.
+const CODE_KILLED: i32 = 137;
+
 /// The result of an operation. One with an old `generation` belongs to a cancelled start.
 pub(super) enum OperationResult {
     Event(LifecycleEvent),
@@ -54,6 +57,10 @@ pub(super) enum OperationResult {
         index: usize,
         generation: u32,
     },
+    Listening {
+        index: usize,
+        generation: u32,
+    },
     /// A volume has passed its limit.
     VolumeFull(String),
     Nothing,
@@ -66,6 +73,13 @@ impl Worker {
             OperationResult::TriggersChanged { index, generation } => {
                 if self.slots[index].generation == generation {
                     self.follow_triggers(index);
+                }
+            }
+            OperationResult::Listening { index, generation } => {
+                if self.slots[index].generation == generation
+                    && let Stage::Running(run) = &mut self.observed.containers[index].stage
+                {
+                    run.listens(self.context.clock.now().mono);
                 }
             }
             OperationResult::VolumeFull(message) => {
@@ -235,6 +249,7 @@ impl Worker {
         if let Some(event) = self.slots[index].pending_start.take() {
             self.apply_event(event);
             self.follow_triggers(index);
+            self.await_listener(index);
         }
     }
 
@@ -259,9 +274,11 @@ impl Worker {
         });
     }
 
-    async fn exited(&mut self, index: usize, exit: Exit) {
+    async fn exited(&mut self, index: usize, mut exit: Exit) {
         self.report_started(index);
         let running = self.slots[index].running.take();
+        let chose_code = (running.as_ref())
+            .is_some_and(|one| one.live.application.handles_stop() && !one.revoked);
         let mut termination_message = None;
         if let Some(running) = running {
             running.live.application.close_ports();
@@ -276,7 +293,16 @@ impl Worker {
             });
         }
         let fault = self.slots[index].fault.take();
-        self.apply_event(exited(index, exit, fault, termination_message));
+        // It ended cleanly, but was stopped for a fault, so restart policies must see a failure.
+        if fault.is_some() && exit.code == 0 {
+            let desired = &self.desire.containers[index];
+            if !chose_code {
+                (exit.code, exit.reason) = (CODE_KILLED, ExitReason::Error);
+            } else if !desired.again(0) && desired.again(CODE_KILLED) {
+                self.observed.containers[index].again = true;
+            }
+        }
+        self.apply_event(exited(index, exit, fault.or(termination_message)));
     }
 
     fn watch_volumes(&self, ip: IpAddr) {
@@ -289,34 +315,17 @@ impl Worker {
     }
 }
 
-/// The event for a container's exit. `fault` is why the agent stopped it.
-fn exited(
-    index: usize,
-    exit: Exit,
-    fault: Option<String>,
-    termination_message: Option<String>,
-) -> LifecycleEvent {
-    let (mut exit_code, mut reason) = (
-        exit.code,
-        match &exit.reason {
-            ExitReason::Completed => "Completed",
-            ExitReason::OomKilled => "OOMKilled",
-            _ => "Error",
-        },
-    );
-    let mut message = termination_message.unwrap_or(exit.message);
-    if let Some(fault) = fault {
-        if exit_code == 0 {
-            // It drained cleanly, but was stopped for a fault, so restart policies must see a
-            // failure.
-            (exit_code, reason) = (137, "Error");
-        }
-        message = fault;
-    }
+/// The event for a container's exit. `message` replaces that of `exit`.
+fn exited(index: usize, exit: Exit, message: Option<String>) -> LifecycleEvent {
+    let reason = match &exit.reason {
+        ExitReason::Completed => "Completed",
+        ExitReason::OomKilled => "OOMKilled",
+        _ => "Error",
+    };
     LifecycleEvent::Exited {
         index,
-        exit_code,
+        exit_code: exit.code,
         reason: reason.into(),
-        message: Some(message).filter(|message| !message.is_empty()),
+        message: Some(message.unwrap_or(exit.message)).filter(|message| !message.is_empty()),
     }
 }

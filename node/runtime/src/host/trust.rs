@@ -122,6 +122,10 @@ fn read(mounts: &[Mount], path: &Path) -> io::Result<Certificates> {
     let (mount, relative) = containing
         .max_by_key(|(mount, _)| mount.guest.len())
         .ok_or(ErrorKind::NotFound)?;
+    if mount.host.is_node_wide() && path == Path::new(DEFAULT_PATH) {
+        // It has the node's CAs, so the container can share the node's connections.
+        return Ok(Arc::default());
+    }
     let directory = Dir::open_ambient_dir(mount.host.ready()?, cap_std::ambient_authority())?;
     // A host path may hold a FIFO.
     let nonblocking = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
@@ -169,6 +173,13 @@ mod tests {
             read_only: true,
         });
         assert_eq!(read(&mounts, Path::new("/ca/bundle")).unwrap().len(), 2);
+        fs::write(at("volume/ca-certificates.crt"), pem).unwrap();
+        let of_node = [Mount {
+            host: mounts[0].host.clone().node_wide(),
+            guest: "/etc/ssl/certs".into(),
+            read_only: true,
+        }];
+        assert!(read(&of_node, Path::new(DEFAULT_PATH)).unwrap().is_empty());
         for path in [
             "/link",
             "/../outside",

@@ -45,6 +45,8 @@ fn remedy(import: &str) -> &'static str {
     let (name, version) = euston_interfaces::split(import);
     if version.starts_with("0.2.0-rc-2023") {
         "it targets another release candidate of WASI: rebuild it with a toolchain for WASI 0.2"
+    } else if name.starts_with("euston:") {
+        "it was built for another release of Euston: upgrade the node, or rebuild it with the node's release"
     } else if euston_interfaces::any_version(import).next().is_some() {
         "rebuild it against a version that is provided"
     } else if name.contains(':') {
@@ -73,6 +75,7 @@ mod tests {
                 "wasi:keyvalue/store@0.1.0",
                 "(provided: 0.2.0-draft, 0.2.0-draft2), which this node does not provide; rebuild it against",
             ),
+            ("euston:process/signals@9.0.0", "upgrade the node"),
             (
                 "env.printf",
                 r#"the module imports "env.printf", which this node does not provide; rebuild it for WASI"#,

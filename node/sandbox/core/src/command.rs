@@ -4,18 +4,25 @@ use crate::container::Shared;
 use crate::cpu::account::CpuAccount;
 use crate::cpu::meter::Metered;
 use crate::cpu::task;
+use crate::engine::LARGE_STACK_BYTES;
 use crate::error::StartError;
 use crate::exit::Exit;
+use crate::host::sockets::SOCKET_HANDLES_MAX;
 use crate::image::{Command, Image, Linked};
 use crate::pool::SlotPermit;
+use crate::process::Process;
 use crate::runtime::Host;
 use crate::state::{Guest, Limited, ModuleGuest};
 use crate::trap::Failure;
+use euston_interfaces::{Provider, uses};
 use std::future::poll_fn;
 use std::sync::Arc;
 use wasmtime::component::Accessor;
 use wasmtime::{InstancePre, Store};
 use wasmtime_wasi::p3::bindings::CommandPre;
+
+/// Tells a garbage collector how much memory its guest may use.
+const MEMORY_LIMIT_VARIABLE: &str = "EUSTON_MEMORY_LIMIT";
 
 /// Pool slots, held while the command runs.
 pub(crate) type Permits = [SlotPermit; 2];
@@ -31,21 +38,15 @@ pub(crate) fn permits(host: &Host, cpu: &CpuAccount, image: &Image) -> Result<Pe
 }
 
 /// Starts the command. Its exit is reported through [`Shared::conclude`].
-pub(crate) fn spawn(shared: &Arc<Shared>, permits: Permits) {
+pub(crate) fn spawn(shared: &Arc<Shared>, process: Arc<Process>, permits: Permits) {
     let token = shared.guests.token();
     let task = {
         let shared = Arc::clone(shared);
         async move {
             let _told = PanicGuard(Arc::clone(&shared));
-            let exit = {
-                let guest = Metered::new(run(Arc::clone(&shared)), Arc::clone(&shared.cpu));
-                tokio::select! {
-                    biased;
-                    // Dropping the guest unwinds its stack and frees its sandbox.
-                    () = shared.kill.cancelled() => None,
-                    exit = guest => Some(exit),
-                }
-            };
+            let guest = Metered::new(run(Arc::clone(&shared)), Arc::clone(&shared.cpu));
+            // Dropping the guest unwinds its stack and frees its sandbox.
+            let exit = shared.unless_killed(guest.command(process)).await;
             drop(permits);
             drop(token);
             if let Some(exit) = &exit
@@ -82,6 +83,18 @@ async fn run(shared: Arc<Shared>) -> Exit {
                 Ok(store) => store,
                 Err(error) => return Exit::unprepared(&error),
             };
+            let reserve = || {
+                store
+                    .data()
+                    .limits
+                    .accounts()
+                    .reserve_overhead(LARGE_STACK_BYTES as u64)
+            };
+            let _stack = match shared.image.has_large_stack.then(reserve).transpose() {
+                Ok(reserved) => reserved,
+                Err(error) => return Exit::out_of_memory(error.to_string()),
+            };
+            configure(&mut store, &shared);
             match call_component(pre, &mut store).await {
                 Ok(Ok(())) => Exit::code(0),
                 Ok(Err(())) => Exit::code(1),
@@ -102,6 +115,20 @@ async fn run(shared: Arc<Shared>) -> Exit {
                 Err(error) => failed(&mut store, &error),
             }
         }
+    }
+}
+
+/// Gives a component's sandbox what only commands have.
+fn configure(store: &mut Store<Guest>, shared: &Shared) {
+    let info = shared.image.info();
+    if uses(&info.imports, Provider::Sockets) {
+        store.set_max_component_handles(store.max_component_handles() + SOCKET_HANDLES_MAX);
+    }
+    let guest = store.data_mut();
+    guest.process.clone_from(&shared.process);
+    if info.imports_process() {
+        let bytes = guest.limits.available_bytes();
+        Arc::make_mut(&mut guest.program).set_default(MEMORY_LIMIT_VARIABLE, bytes.to_string());
     }
 }
 

@@ -17,6 +17,7 @@ use crate::http::serve;
 use crate::http::slow_clients::SlowClients;
 use crate::image::{Http, Image, Linked};
 use crate::limits::{MemoryAccount, MemoryAccounts};
+use crate::process::Process;
 use crate::runtime::Host;
 use crate::spec::{ContainerSpec, Entry, Exec, Output, Reuse, StdStream};
 use crate::state::{Accounts, Template};
@@ -77,6 +78,8 @@ pub(crate) struct Shared {
     pub(crate) host: Arc<Host>,
     pub(crate) image: Arc<Image>,
     pub(crate) entry: Entry,
+    /// Set for a command.
+    pub(crate) process: Option<Arc<Process>>,
     pub(crate) gateway: Option<Arc<dyn Gateway>>,
     pub(crate) template: Template,
     pub(crate) output: Arc<dyn Output>,
@@ -185,6 +188,7 @@ pub(crate) fn start(
             estimate: Estimate::new(spec.image.initial_bytes),
             image: spec.image,
             entry: spec.entry,
+            process: None,
             output: spec.output,
             memory: Arc::clone(&accounts.memory.container),
             cpu: Arc::clone(&accounts.cpu),
@@ -213,6 +217,12 @@ pub(crate) fn start(
 
 fn check_spec(spec: &ContainerSpec, extensions: &Extensions) -> Result<(), StartError> {
     match extensions.gateway {
+        Some(_) if spec.image.has_large_stack => {
+            return Err(StartError::Invalid {
+                reason: "a command that imports euston:process cannot be run for each request"
+                    .to_owned(),
+            });
+        }
         Some(_) => check_entry(&spec.image, Entry::Command)?,
         None => check_entry(&spec.image, spec.entry)?,
     }
@@ -281,11 +291,17 @@ impl Container {
     /// Stops the container gracefully and waits for it.
     ///
     /// An HTTP container accepts no new requests, and those in flight are cancelled after `grace`.
-    /// Wasm has no signals, so a command ends immediately, like a process without a SIGTERM
-    /// handler.
+    /// A command that [handles the stop signal](Self::handles_stop) is killed unless it exits within `grace`. Any other ends
+    /// immediately, like a process without a SIGTERM handler.
     pub async fn stop(&self, grace: Duration) {
         let shared = &self.shared;
         match shared.entry {
+            Entry::Command if shared.process.as_ref().is_some_and(|one| one.signal_stop()) => {
+                if tokio::time::timeout(grace, self.wait()).await.is_err() {
+                    let message = "it did not exit within the grace period after the stop signal";
+                    shared.end(Exit::stopped(CODE_KILLED, message));
+                }
+            }
             Entry::Command => {
                 shared.end(Exit::stopped(CODE_TERMINATED, "stopped on request"));
             }
@@ -309,6 +325,29 @@ impl Container {
             }
         }
         self.wait().await;
+    }
+
+    /// Whether it is a command that is subscribed to `euston:process/signals`, or was when it was told to stop.
+    pub fn handles_stop(&self) -> bool {
+        (self.shared.process.as_ref()).is_some_and(|process| process.handles_stop())
+    }
+
+    /// Whether it is a command that imports `euston:process`.
+    pub fn is_process(&self) -> bool {
+        self.shared.process.is_some() && self.shared.image.info().imports_process()
+    }
+
+    /// Waits until a command has listened on one of these TCP ports, or on any if there are none. False if it ends first, or is
+    /// not a command.
+    pub async fn listened(&self, ports: &[u16]) -> bool {
+        let Some(process) = &self.shared.process else {
+            return false;
+        };
+        tokio::select! {
+            biased;
+            () = process.listened(ports) => true,
+            _ = self.wait() => false,
+        }
     }
 
     /// Ends the container at once, with code 137. Does not wait.
@@ -490,6 +529,7 @@ impl Shared {
             host: Arc::clone(&self.host),
             image: Arc::clone(&self.image),
             entry,
+            process: None,
             gateway: self.gateway.clone().filter(|_| entry == Entry::Http),
             template,
             output,
@@ -519,10 +559,11 @@ impl Shared {
 
     /// Starts the container: a command immediately, with its pool permits; an HTTP server on its
     /// first request.
-    fn begin(self, command: Option<command::Permits>) -> Container {
+    fn begin(mut self, command: Option<command::Permits>) -> Container {
+        self.process = command.is_some().then(Arc::default);
         let shared = Arc::new(self);
-        if let Some(permits) = command {
-            command::spawn(&shared, permits);
+        if let Some((process, permits)) = shared.process.clone().zip(command) {
+            command::spawn(&shared, process, permits);
         }
         Container {
             _owner: Arc::new(Owner(Arc::clone(&shared))),

@@ -1,4 +1,5 @@
-//! The wasmtime engine: one per process, sized for the machine. Development adds a [second](crate::image::baseline).
+//! The wasmtime engine: one per process, sized for the machine. Two more serve [development](crate::image::baseline) and
+//! [large stacks](crate::image::large_stack).
 
 use crate::SandboxError;
 use crate::error::wasmtime_chain;
@@ -19,6 +20,8 @@ const BACKTRACE_FRAMES: NonZeroUsize = NonZeroUsize::MIN.saturating_add(31);
 const GUEST_STACK_BYTES: usize = 512 << 10;
 /// Stack of a sandbox with the host functions it calls. Pages that are not touched cost nothing.
 const STACK_BYTES: usize = 2 << 20;
+/// The guest's part of a [large stack](crate::image::large_stack): Linux's default for a main thread.
+pub(crate) const LARGE_STACK_BYTES: usize = 8 << 20;
 /// Tables for each slot: guests from Rust and C have one, composed components several.
 const TABLES_PER_SLOT: u32 = 2;
 /// Core instances for each slot; only a counter, their memory comes from the heap.
@@ -123,7 +126,22 @@ pub(crate) fn without_sandboxes(cpu_features: Option<&str>) -> Result<Engine, St
 /// # Errors
 /// Winch does not support this machine.
 pub(crate) fn baseline() -> Result<Engine, String> {
-    Engine::new(code().strategy(Strategy::Winch)).map_err(|error| wasmtime_chain(&error))
+    with_large_stack(code().strategy(Strategy::Winch))
+}
+
+/// An engine that runs the main engine's code, and allocates sandboxes on demand.
+///
+/// # Errors
+/// wasmtime rejects the configuration.
+pub(crate) fn large_stack() -> Result<Engine, String> {
+    with_large_stack(&mut code())
+}
+
+fn with_large_stack(config: &mut Config) -> Result<Engine, String> {
+    config
+        .max_wasm_stack(LARGE_STACK_BYTES)
+        .async_stack_size(LARGE_STACK_BYTES + STACK_BYTES - GUEST_STACK_BYTES);
+    Engine::new(config).map_err(|error| wasmtime_chain(&error))
 }
 
 fn config(plan: &PoolPlan, page_scan: bool) -> Config {

@@ -17,6 +17,7 @@ mod limits;
 mod message;
 mod plan;
 mod pool;
+mod process;
 mod runtime;
 mod spec;
 mod state;

@@ -141,6 +141,16 @@ impl MemoryAccounts {
         })
     }
 
+    /// Charges the node and the container's namespace, but not the container's own limit.
+    pub(crate) fn reserve_overhead(&self, bytes: u64) -> Result<Reservation, OutOfMemory> {
+        let container = Arc::new(MemoryAccount {
+            share: self.container.share.clone(),
+            ..MemoryAccount::new(None)
+        });
+        let node = Arc::clone(&self.node);
+        Self { container, node }.reserve(bytes)
+    }
+
     fn give_back(&self, bytes: u64) {
         self.container.give_back(bytes);
         self.node.give_back(bytes);
@@ -288,6 +298,12 @@ impl Limits {
             limit: self.own_limit.min(container.limit()).min(ADDRESS_SPACE),
             free_share: container.left() / instances.max(1),
         }
+    }
+
+    /// What a new sandbox can get at most, beside the container's other ones.
+    pub(crate) fn available_bytes(&self) -> u64 {
+        let MemoryAccounts { container, node } = &self.accounts;
+        self.memory().limit.min(container.left()).min(node.limit())
     }
 
     /// Bytes that the guest may pass to the host in one call: half of its memory limit, since the host makes a copy. They

@@ -19,6 +19,7 @@ use crate::image::compiler::Compiler;
 use crate::image::cost::{CompileCost, LITTLE_BYTES};
 use crate::image::failure_cache::CompileFailureCache;
 use crate::image::inspect::{ImageInfo, ImageKind};
+use crate::image::large_stack::{self, LargeStack};
 use crate::image::shared::{CodeKey, CodeRequest, CodeSource};
 use crate::limits::MemoryAccount;
 use crate::plan::{Machine, PoolPlan};
@@ -106,6 +107,7 @@ pub(crate) struct Host {
     linkers: Linkers,
     cache: CodeCache,
     baseline: Option<Baseline>,
+    large_stack: LargeStack,
     pub(crate) tally: RuntimeMetrics,
     images: Mutex<HashMap<blake3::Hash, Arc<Preparing>>>,
     compiler: Option<Compiler>,
@@ -138,10 +140,11 @@ impl Runtime {
             Purpose::Trusted | Purpose::Untrusted => None,
             Purpose::Development => Baseline::new(&cache, rare)?,
         };
+        let large_stack = LargeStack::new(rare)?;
         let engines = baseline
             .iter()
             .map(|baseline| &baseline.engine)
-            .chain([&engine]);
+            .chain([&engine, &large_stack.engine]);
         let ticker = Ticker::start(engines.cloned(), move || {
             trimmer.iter().for_each(Trimmer::check)
         })?;
@@ -170,6 +173,7 @@ impl Runtime {
                 linkers,
                 cache,
                 baseline,
+                large_stack,
                 tally: RuntimeMetrics::default(),
                 _ticker: ticker,
                 threads,
@@ -219,12 +223,14 @@ impl Runtime {
     }
 
     pub async fn prepare(&self, wasm: Bytes) -> Result<Arc<Image>, ImageError> {
-        let (digest, wasm, info) = self.inner.admit(wasm).await?;
+        let digest = self.inner.digest(wasm.clone()).await?;
         let preparing = self.inner.preparing(digest);
         let mut image = preparing.lock().await;
         if let Some(image) = image.upgrade() {
             return Ok(image);
         }
+        // Only now: adapting a large module is slow, and after a reload, requests wait for an image that is loaded already.
+        let (wasm, info) = self.inner.admit(wasm).await?;
         let component = info.kind == ImageKind::Component;
         let host = Arc::clone(&self.inner);
         let find = move || {
@@ -234,7 +240,7 @@ impl Runtime {
             Ok(found)
         };
         let made = match self.inner.blocking(find).await? {
-            Some(code) => Arc::new(self.inner.link(code, info, digest).await?),
+            Some(code) => Arc::new(self.inner.link(code, wasm, info, digest).await?),
             None => match self.prepare_baseline(&wasm, &info, digest).await {
                 Some(made) => made,
                 None => Arc::new(self.optimized(wasm, info, digest).await?),
@@ -251,8 +257,10 @@ impl Runtime {
         digest: blake3::Hash,
     ) -> Result<Image, ImageError> {
         let component = info.kind == ImageKind::Component;
-        let code = self.obtain(wasm, digest, component, Need::Now).await?;
-        self.inner.link(code, info, digest).await
+        let code = self
+            .obtain(wasm.clone(), digest, component, Need::Now)
+            .await?;
+        self.inner.link(code, wasm, info, digest).await
     }
 
     /// An image with baseline code, which gets optimised code later. `None` if that does not apply or the compiler rejects it.
@@ -301,7 +309,8 @@ impl Runtime {
     }
 
     pub async fn compile_ahead(&self, wasm: Bytes) -> Result<(), ImageError> {
-        let (digest, wasm, info) = self.inner.admit(wasm).await?;
+        let digest = self.inner.digest(wasm.clone()).await?;
+        let (wasm, info) = self.inner.admit(wasm).await?;
         let preparing = self.inner.preparing(digest);
         // Concurrent calls for this image wait.
         let image = preparing.lock().await;
@@ -402,21 +411,25 @@ impl Host {
     async fn link(
         self: &Arc<Self>,
         code: Code,
+        wasm: Bytes,
         info: ImageInfo,
         digest: blake3::Hash,
     ) -> Result<Image, ImageError> {
         let host = Arc::clone(self);
-        self.blocking(move || Image::link(&host.linkers, code, info, digest))
-            .await
+        self.blocking(move || match large_stack::applies(&wasm, &info) {
+            true => host.large_stack.image(&host.cache, info, digest),
+            false => Image::link(&host.linkers, code, info, digest),
+        })
+        .await
     }
 
-    /// A binary's digest, the form in which it is compiled, and its description.
-    async fn admit(&self, wasm: Bytes) -> Result<(blake3::Hash, Bytes, ImageInfo), ImageError> {
-        let admit = move || {
-            let (adapted, info) = check::admit(wasm.clone())?;
-            Ok((blake3::hash(&wasm), adapted, info))
-        };
-        self.blocking(admit).await
+    async fn digest(&self, wasm: Bytes) -> Result<blake3::Hash, ImageError> {
+        self.blocking(move || Ok(blake3::hash(&wasm))).await
+    }
+
+    /// The form in which a binary is compiled, and its description.
+    async fn admit(&self, wasm: Bytes) -> Result<(Bytes, ImageInfo), ImageError> {
+        self.blocking(move || check::admit(wasm)).await
     }
 
     async fn code_request(&self, wasm: Bytes) -> Result<CodeRequest, ImageError> {

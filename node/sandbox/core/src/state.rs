@@ -7,10 +7,12 @@ use crate::host::file_writes::{Spaces, p1};
 use crate::host::mount::Files;
 use crate::host::open_files::{FileAccounts, OpenFiles};
 use crate::host::outbound::Hooks;
+use crate::host::process::Readiness;
 use crate::host::services::{Extensions, HostServices};
 use crate::host::sockets::{GuestSockets, SocketsView};
 use crate::host::stdio::{Sink, Source};
 use crate::limits::{Limits, MemoryAccounts};
+use crate::process::Process;
 use crate::spec::{Exec, Input, Output, StdStream};
 use crate::trace::TraceScope;
 use crate::{ContainerSpec, StartError};
@@ -167,6 +169,8 @@ impl Template {
                 program: Arc::clone(&self.program),
                 services: Arc::clone(&self.services),
                 cpu: Arc::clone(&self.accounts.cpu),
+                process: None,
+                readiness: None,
                 tls: None,
                 wasi,
                 spaces,
@@ -244,6 +248,10 @@ pub(crate) struct Guest {
     pub(crate) program: Arc<Program>,
     pub(crate) services: Arc<HostServices>,
     pub(crate) cpu: Arc<CpuAccount>,
+    /// Set for a command.
+    pub(crate) process: Option<Arc<Process>>,
+    /// Created by the first use of `euston:process/readiness`.
+    pub(crate) readiness: Option<Readiness>,
     /// Created by the first use of `wasi:tls`.
     pub(crate) tls: Option<wasmtime_wasi_tls::WasiTlsCtx>,
     wasi: WasiCtx,
@@ -293,7 +301,12 @@ impl Guest {
     }
 
     pub(crate) fn socket_view(&mut self) -> SocketsView<'_> {
-        SocketsView::new(&mut self.sockets, &mut self.table, HANDLES_MAX)
+        SocketsView::new(
+            &mut self.sockets,
+            &mut self.table,
+            self.process.as_deref(),
+            HANDLES_MAX,
+        )
     }
 }
 

@@ -22,6 +22,7 @@ mod memory_queue;
 mod needs_setup;
 mod old_guests;
 mod overload;
+mod process;
 mod proposals;
 mod reuse;
 mod sockets;

@@ -31,7 +31,7 @@ pub(super) enum Class {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Sample {
     pub(super) used: Duration,
-    /// The slice belongs to a long computation or a command.
+    /// The slice belongs to a long computation, or to a command that is not a server.
     pub(super) is_computation: bool,
     /// It could have delayed another container or the node.
     pub(super) is_contended: bool,

@@ -8,6 +8,7 @@ use super::rounds::{Wait, Work};
 use super::scheduler::Ticket;
 use super::slice::{self, Slice};
 use super::start::{HOLD_MAX, HOLD_MIN, StartPermit};
+use crate::process::Process;
 use euston_platform::activity;
 use parking_lot::Mutex;
 use std::future::Future;
@@ -40,6 +41,7 @@ pub(crate) struct Metered<F> {
     /// When that computation began.
     resumed: Option<Instant>,
     serves_requests: bool,
+    process: Option<Arc<Process>>,
     start: Option<StartPermit>,
     inbox: Option<Inbox>,
     /// It has blocked since its last request began.
@@ -82,6 +84,7 @@ impl<F: Future> Metered<F> {
             unbroken: Duration::ZERO,
             resumed: None,
             serves_requests: false,
+            process: None,
             start: None,
             inbox: None,
             has_blocked: false,
@@ -93,6 +96,12 @@ impl<F: Future> Metered<F> {
     pub(crate) fn serving(mut self, permit: Option<StartPermit>) -> Self {
         self.serves_requests = true;
         self.start = permit;
+        self
+    }
+
+    /// Marks the guest as a command. Once it listens, it is classified like a handler, with each input from a socket as a request.
+    pub(crate) fn command(mut self, process: Arc<Process>) -> Self {
+        self.process = Some(process);
         self
     }
 
@@ -207,7 +216,8 @@ impl<F: Future> Future for Metered<F> {
         if this.unbroken.is_zero() {
             this.resumed = Some(now);
         }
-        let unbroken = this.unbroken + used;
+        let is_server = this.process.as_ref().is_some_and(|one| one.is_server());
+        let unbroken = since_input(this.unbroken, used, elapsed.inputs * u32::from(is_server));
         this.unbroken = unbroken * u32::from(is_interrupted);
         if this.serves_requests
             && this.has_blocked
@@ -223,7 +233,7 @@ impl<F: Future> Future for Metered<F> {
         }
         let sample = Sample {
             used,
-            is_computation: !this.serves_requests || unbroken > COMPUTATION_MIN,
+            is_computation: !(this.serves_requests || is_server) || unbroken > COMPUTATION_MIN,
             is_contended: unbroken > CONTENDED_MIN,
         };
         let class = account.charge(now, sample);
@@ -250,6 +260,11 @@ impl<F: Future> Future for Metered<F> {
         }
         result
     }
+}
+
+/// The CPU time of a guest's current piece of work, after a slice. A busy server never blocks, so its inputs divide the work.
+fn since_input(before: Duration, used: Duration, inputs: u32) -> Duration {
+    used.checked_div(inputs).unwrap_or(before + used)
 }
 
 /// A running turn. It ends on drop, also if a host function panics.

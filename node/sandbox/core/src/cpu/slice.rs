@@ -17,6 +17,7 @@ thread_local! {
     /// The start of the slice in progress.
     static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
     static INTERRUPTED: Cell<bool> = const { Cell::new(false) };
+    static INPUTS: Cell<u32> = const { Cell::new(0) };
 }
 
 /// A slice in progress. It ends on drop, also if a host function panics.
@@ -32,6 +33,8 @@ pub(super) struct Elapsed {
     pub(super) wall: Duration,
     /// Never less than the CPU time that was used.
     pub(super) cpu: Duration,
+    /// Reads from sockets that returned data.
+    pub(super) inputs: u32,
 }
 
 impl Slice {
@@ -42,6 +45,7 @@ impl Slice {
         };
         BEGAN.set(Some(now));
         INTERRUPTED.set(false);
+        INPUTS.set(0);
         Self {
             began: now,
             cpu_before,
@@ -55,7 +59,12 @@ impl Slice {
             true => wall,
             false => wall.min(read_cpu_clock(end).saturating_sub(self.cpu_before)),
         };
-        Elapsed { end, wall, cpu }
+        Elapsed {
+            end,
+            wall,
+            cpu,
+            inputs: INPUTS.get(),
+        }
     }
 }
 
@@ -74,6 +83,11 @@ fn read_cpu_clock(now: Instant) -> Duration {
 /// Whether this thread is running a guest or one of its host calls.
 pub(super) fn is_running() -> bool {
     BEGAN.get().is_some()
+}
+
+/// Called when a guest has read data from a socket.
+pub(crate) fn record_input() {
+    INPUTS.set(INPUTS.get().saturating_add(1));
 }
 
 /// Called by a guest that sees a tick. Returns whether it must yield.

@@ -7,7 +7,7 @@ use wasmtime_wasi::p3;
 
 /// Arguments and environment; shared by all sandboxes of a container, copied only when a guest
 /// asks for them.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Program {
     pub(crate) args: Vec<String>,
     pub(crate) env: Vec<(String, String)>,
@@ -17,6 +17,13 @@ pub(crate) struct Program {
 }
 
 impl Program {
+    /// Sets a variable unless the container has set it.
+    pub(crate) fn set_default(&mut self, name: &str, value: String) {
+        if !self.env.iter().any(|(known, _)| known == name) {
+            self.env.push((name.to_owned(), value));
+        }
+    }
+
     pub(crate) fn env(&self) -> Vec<(String, String)> {
         let own = |name: &str| self.env.iter().any(|(known, _)| known == name);
         let shared = self.shared_env.values().flat_map(|group| group.iter());

@@ -14,6 +14,7 @@ pub mod messaging;
 pub(crate) mod mount;
 pub(crate) mod open_files;
 pub(crate) mod outbound;
+pub(crate) mod process;
 pub(crate) mod rare;
 mod secrets;
 pub(crate) mod services;
@@ -43,7 +44,7 @@ type HasGuest = HasSelf<Guest>;
 
 fn link(provider: Provider, linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     match provider {
-        Provider::Wasi => wasi::link(linker),
+        Provider::Wasi => wasi::link(linker).and_then(|()| process::link(linker)),
         Provider::Sockets => sockets::add_to_linker(linker),
         Provider::Config => config::link(linker),
         Provider::Messaging => messaging::link(linker),

@@ -55,6 +55,7 @@ pub struct HostDir {
     make: Option<Arc<Make>>,
     filler: Option<Arc<dyn LazyPopulator>>,
     space: Option<Arc<dyn Space>>,
+    is_node_wide: bool,
     _keep: Option<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -71,6 +72,20 @@ impl HostDir {
             _keep: Some(Arc::new(keep)),
             ..self
         }
+    }
+
+    /// Marks it as a directory that the node gives to every container.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn node_wide(mut self) -> Self {
+        self.is_node_wide = true;
+        self
+    }
+
+    /// See [`Self::node_wide`].
+    #[doc(hidden)]
+    pub fn is_node_wide(&self) -> bool {
+        self.is_node_wide
     }
 
     /// Limits what guests write to it.
@@ -172,6 +187,7 @@ impl<P: Into<PathBuf>> From<P> for HostDir {
             make: None,
             filler: None,
             space: None,
+            is_node_wide: false,
             _keep: None,
         }
     }

@@ -170,7 +170,7 @@ impl CodeCache {
     }
 
     /// Loads an artifact if it is there. `Err` says why one that is there cannot be used.
-    fn load(
+    pub(crate) fn load(
         &self,
         engine: &Engine,
         digest: &blake3::Hash,

@@ -31,6 +31,12 @@ pub struct ImageInfo {
 }
 
 impl ImageInfo {
+    /// Whether it imports `euston:process`.
+    pub(crate) fn imports_process(&self) -> bool {
+        let mut imports = self.imports.iter();
+        imports.any(|name| name.starts_with("euston:process/"))
+    }
+
     /// Whether a guest made from it can open files. Most servers cannot: they import no call for that.
     pub fn opens_files(&self) -> bool {
         let opens = |import: &String| match self.kind {

@@ -11,6 +11,7 @@ pub(crate) mod cost;
 pub(crate) mod failure_cache;
 pub(crate) mod handlers;
 pub(crate) mod inspect;
+pub(crate) mod large_stack;
 mod old_module;
 pub(crate) mod shared;
 
@@ -93,13 +94,15 @@ pub struct Image {
     memories: u32,
     /// The size of its largest memory when a sandbox starts.
     pub(crate) initial_bytes: u64,
+    /// See [`large_stack`].
+    pub(crate) has_large_stack: bool,
     code: Linked,
     tier: Tier,
     /// Replaces `code` for new sandboxes, if that is from the baseline compiler.
     optimized: OnceLock<Box<Linked>>,
 }
 
-euston_auto_traits::send_and_sync!(Image: info, digest, entries, memories, initial_bytes, code, tier, optimized);
+euston_auto_traits::send_and_sync!(Image: info, digest, entries, memories, initial_bytes, has_large_stack, code, tier, optimized);
 
 pub(crate) enum Linked {
     Component {
@@ -169,6 +172,7 @@ impl Image {
             },
             memories: 1,
             initial_bytes: 0,
+            has_large_stack: false,
             code: Linked::Component {
                 http: None,
                 command: None,
@@ -269,6 +273,7 @@ impl Image {
             entries,
             memories: memories.max(1),
             initial_bytes: pages.unwrap_or(0).min(u32::MAX.into()) * PAGE_BYTES,
+            has_large_stack: false,
             code,
             tier: Tier::Optimized,
             optimized: OnceLock::new(),

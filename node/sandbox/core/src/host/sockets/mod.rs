@@ -12,6 +12,7 @@
 
 mod names;
 mod net;
+mod operation;
 mod options;
 mod p2;
 pub(super) mod p2_2023;
@@ -29,6 +30,7 @@ pub use net::{Datagrams, NameError, NoSockets, Port, SocketPermit, Sockets, Stre
 pub type Place = SocketPermit;
 
 use super::wasi::link_p2;
+use crate::process::Process;
 use crate::state::Guest;
 use rustix::io::Errno;
 use std::io::{self, ErrorKind};
@@ -40,6 +42,9 @@ use wasmtime_wasi::{p2 as wasi_p2, p3 as wasi_p3};
 /// Handles that a guest needs for one connection: the socket, its two streams, and a pollable for
 /// each. Every socket raises the sandbox's handle limit by this much.
 const HANDLES_PER_SOCKET: usize = 6;
+
+/// The handles for all sockets that the network allows a pod.
+pub(crate) const SOCKET_HANDLES_MAX: usize = 8_192 * HANDLES_PER_SOCKET;
 
 /// Reaches the guest as `invalid-state`.
 const INVALID_STATE: Errno = Errno::ISCONN;
@@ -54,6 +59,7 @@ pub(crate) struct GuestSockets {
 pub(crate) struct SocketsView<'a> {
     sockets: &'a mut GuestSockets,
     table: &'a mut ResourceTable,
+    process: Option<&'a Process>,
     /// Handles that the sandbox may have without sockets.
     handles_max: usize,
 }
@@ -62,12 +68,20 @@ impl<'a> SocketsView<'a> {
     pub(crate) fn new(
         sockets: &'a mut GuestSockets,
         table: &'a mut ResourceTable,
+        process: Option<&'a Process>,
         handles_max: usize,
     ) -> Self {
         Self {
             sockets,
             table,
+            process,
             handles_max,
+        }
+    }
+
+    fn record_listen(&self, listener: &tcp::Listener) {
+        if let Some(process) = self.process {
+            process.record_listen(listener.port());
         }
     }
 

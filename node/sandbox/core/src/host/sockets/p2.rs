@@ -4,15 +4,14 @@
 //! operations, only connecting takes time.
 
 use super::net::NameError;
+use super::operation::Operation;
 use super::streams::{Incoming, Outgoing};
 use super::tcp::{Listener, Step, TcpSocket};
 use super::{SocketsView, normalize_name, options};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use std::future::poll_fn;
 use std::io;
 use std::net::IpAddr;
-use std::task::{Context, Poll, Waker};
+use std::task::{Poll, Waker};
 use std::vec::IntoIter;
 use wasmtime::component::Resource;
 use wasmtime_wasi::p2::bindings::sockets::ip_name_lookup::{self, ResolveAddressStream};
@@ -26,11 +25,6 @@ use wasmtime_wasi::p2::{
 };
 
 type Socket = Resource<tcp::TcpSocket>;
-
-/// A context for polling once, without a wake-up.
-pub(super) fn now() -> Context<'static> {
-    Context::from_waker(Waker::noop())
-}
 
 pub(super) fn family(ipv6: bool) -> IpAddressFamily {
     match ipv6 {
@@ -153,7 +147,7 @@ impl tcp::HostTcpSocket for SocketsView<'_> {
         if tcp.step != Some(Step::Connect) {
             return Err(ErrorCode::NotInProgress.into());
         }
-        let Poll::Ready(connected) = tcp.poll_connected(&mut now()) else {
+        let Poll::Ready(connected) = tcp.poll_connected(None) else {
             return Err(ErrorCode::WouldBlock.into());
         };
         tcp.step = None;
@@ -167,8 +161,9 @@ impl tcp::HostTcpSocket for SocketsView<'_> {
         if !socket.is_bound() {
             return Err(ErrorCode::InvalidState.into());
         }
-        socket.listen(&*net)?;
+        let listener = socket.listen(&*net)?;
         socket.step = Some(Step::Listen);
+        self.record_listen(&listener);
         Ok(())
     }
 
@@ -306,7 +301,7 @@ impl Pollable for TcpSocket {
     async fn ready(&mut self) {
         if self.step == Some(Step::Connect) {
             // `finish-connect` reports the result.
-            let _ = poll_fn(|cx| self.poll_connected(cx)).await;
+            let _ = poll_fn(|cx| self.poll_connected(Some(cx.waker()))).await;
         } else if let (None, Some(listener)) = (self.step, self.listener()) {
             ready(&listener).await;
         }
@@ -319,15 +314,15 @@ async fn ready(listener: &Listener) {
 
 /// The state of a name lookup.
 enum Lookup {
-    Asking(BoxFuture<'static, Result<Vec<IpAddr>, NameError>>),
+    Asking(Operation<Result<Vec<IpAddr>, NameError>>),
     Found(IntoIter<IpAddr>),
     Failed(NameError),
 }
 
 impl Lookup {
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll(&mut self, waiter: Option<&Waker>) -> Poll<()> {
         if let Self::Asking(asking) = self {
-            *self = match std::task::ready!(asking.poll_unpin(cx)) {
+            *self = match std::task::ready!(asking.poll(waiter)) {
                 Ok(found) => Self::Found(found.into_iter()),
                 Err(why) => Self::Failed(why),
             };
@@ -339,7 +334,7 @@ impl Lookup {
 #[async_trait::async_trait]
 impl Pollable for Lookup {
     async fn ready(&mut self) {
-        poll_fn(|cx| self.poll(cx)).await;
+        poll_fn(|cx| self.poll(Some(cx.waker()))).await;
     }
 }
 
@@ -360,7 +355,7 @@ impl ip_name_lookup::Host for SocketsView<'_> {
     ) -> SocketResult<Resource<ResolveAddressStream>> {
         self.table.get(&network)?;
         let name = normalize_name(&name).map_err(name_error)?;
-        let lookup = Lookup::Asking(self.sockets.net.lookup(name));
+        let lookup = Lookup::Asking(Operation::new(self.sockets.net.lookup(name)));
         let kept = self.table.push(lookup)?;
         Ok(Resource::new_own(kept.rep()))
     }
@@ -372,7 +367,7 @@ impl ip_name_lookup::HostResolveAddressStream for SocketsView<'_> {
         stream: Resource<ResolveAddressStream>,
     ) -> SocketResult<Option<IpAddress>> {
         let lookup: &mut Lookup = self.get(&stream).map_err(trap)?;
-        if lookup.poll(&mut now()).is_pending() {
+        if lookup.poll(None).is_pending() {
             return Err(ErrorCode::WouldBlock.into());
         }
         match lookup {

@@ -168,7 +168,7 @@ impl<T> StreamProducer<T> for Received {
             return Poll::Ready(Ok(StreamResult::Completed));
         }
         let mut to = to.as_direct(store, READ_BYTES);
-        match half.stream.read(to.remaining().len()) {
+        match super::streams::read(&*half.stream, to.remaining().len()) {
             Ok(Some(bytes)) if bytes.is_empty() => {
                 cx.waker().wake_by_ref();
                 pending(finish)
@@ -245,7 +245,7 @@ impl<T: Send> types::HostTcpSocketWithStore<T> for HasSockets {
         })?;
         poll_fn(|cx| {
             store.with(|mut store| match store.get().tcp3(&socket) {
-                Ok(socket) => socket.poll_connected(cx).map_err(code),
+                Ok(socket) => socket.poll_connected(Some(cx.waker())).map_err(code),
                 Err(gone) => Poll::Ready(Err(gone)),
             })
         })
@@ -262,6 +262,7 @@ impl<T: Send> types::HostTcpSocketWithStore<T> for HasSockets {
             let net = view.sockets.net.clone();
             view.tcp3(&socket)?.listen(&*net).map_err(code)?
         };
+        store.get().record_listen(&listener);
         StreamReader::new(&mut store, Accepted { listener, view }).map_err(trap)
     }
 

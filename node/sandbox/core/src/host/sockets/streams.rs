@@ -2,6 +2,7 @@
 
 use super::errno;
 use super::net::Stream;
+use crate::cpu::slice;
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::future::poll_fn;
@@ -11,6 +12,15 @@ use wasmtime_wasi::p2::{InputStream, OutputStream, Pollable, StreamError, Stream
 
 /// Bytes that a guest gets with one read, however many it asks for: they are copied into its memory.
 const READ_BYTES_MAX: usize = 64 << 10;
+
+/// Reads for a guest, and tells its meter if there was input.
+pub(super) fn read(stream: &dyn Stream, max: usize) -> io::Result<Option<Bytes>> {
+    let bytes = stream.read(max)?;
+    if bytes.as_ref().is_some_and(|bytes| !bytes.is_empty()) {
+        slice::record_input();
+    }
+    Ok(bytes)
+}
 
 /// The input stream. Dropping it shuts down the read side.
 pub(super) struct Incoming(pub(super) Arc<dyn Stream>);
@@ -31,7 +41,7 @@ impl Pollable for Incoming {
 #[async_trait]
 impl InputStream for Incoming {
     fn read(&mut self, size: usize) -> StreamResult<Bytes> {
-        match self.0.read(size.min(READ_BYTES_MAX)) {
+        match read(&*self.0, size.min(READ_BYTES_MAX)) {
             Ok(Some(bytes)) => Ok(bytes),
             Ok(None) => Err(StreamError::Closed),
             Err(error) => Err(failed(&error)),

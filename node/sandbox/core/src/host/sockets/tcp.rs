@@ -1,10 +1,9 @@
 //! The states of a TCP socket: new, bound, and then listening or connected.
 
 use super::net::{Port, SocketPermit, Sockets, Stream};
+use super::operation::Operation;
 use super::options::Options;
 use super::{INVALID_STATE, check_remote, check_unicast, errno, fits, shown};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use rustix::io::Errno;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -19,7 +18,7 @@ enum State {
     Bound(Arc<dyn Port>),
     /// With the port that it was bound to.
     Connecting(
-        BoxFuture<'static, io::Result<Arc<dyn Stream>>>,
+        Operation<io::Result<Arc<dyn Stream>>>,
         Option<Arc<dyn Port>>,
     ),
     Connected {
@@ -88,13 +87,14 @@ impl TcpSocket {
         check_remote(self.ipv6, to)?;
         check_unicast(to)?;
         let connecting = net.connect(port.as_ref().map(|port| port.local()), to);
-        self.state = State::Connecting(connecting, port);
+        self.state = State::Connecting(Operation::new(connecting), port);
         // Starts the attempt without waiting for the guest to poll. The state keeps the result.
-        let _ = self.poll_connected(&mut Context::from_waker(Waker::noop()));
+        let _ = self.poll_connected(None);
         Ok(())
     }
 
-    pub(super) fn poll_connected(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Errno>> {
+    /// See [`Operation::poll`].
+    pub(super) fn poll_connected(&mut self, waiter: Option<&Waker>) -> Poll<Result<(), Errno>> {
         let State::Connecting(connecting, port) = &mut self.state else {
             return Poll::Ready(match &self.state {
                 State::Connected { .. } => Ok(()),
@@ -102,7 +102,7 @@ impl TcpSocket {
                 _ => Err(Errno::NOTCONN),
             });
         };
-        let connected = ready!(connecting.poll_unpin(cx));
+        let connected = ready!(connecting.poll(waiter));
         let port = port.take();
         let result = connected.map_err(|error| errno(&error));
         let outcome = result.as_ref().map(|_| ()).map_err(|why| *why);
@@ -224,6 +224,10 @@ pub(super) struct Listener {
 }
 
 impl Listener {
+    pub(super) fn port(&self) -> u16 {
+        self.port.local().port()
+    }
+
     pub(super) fn poll_ready(&self, cx: &Context<'_>) -> Poll<()> {
         self.port.poll_acceptable(cx)
     }

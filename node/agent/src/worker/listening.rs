@@ -1,0 +1,44 @@
+//! Makes a command that imports `euston:process` and declares a TCP port ready when it listens.
+
+use super::Worker;
+use super::results::OperationResult;
+use crate::pod::state::Stage;
+use euston_client::EventType;
+use std::time::Duration;
+
+/// After this time an event names the declared ports, and any port suffices: Kubernetes does not require them to be accurate.
+const DECLARED_PORT_WAIT: Duration = Duration::from_secs(10);
+
+impl Worker {
+    /// Called when a container has begun to run.
+    pub(super) fn await_listener(&mut self, index: usize) {
+        let (desired, slot) = (&self.desire.containers[index], &self.slots[index]);
+        let application = slot.running.as_ref().map(|one| &one.live.application);
+        let application = application.filter(|one| desired.declares_ports && one.is_process());
+        let (Some(application), Stage::Running(run)) = (
+            application.cloned(),
+            &mut self.observed.containers[index].stage,
+        ) else {
+            return;
+        };
+        // A readiness probe decides alone.
+        let is_required = !run.must_be_ready;
+        run.awaits_listener = is_required;
+        let (name, ports, generation) =
+            (desired.name.clone(), desired.ports.clone(), slot.generation);
+        let (events, about) = (self.context.events.clone(), self.about());
+        self.op(async move {
+            let declared = tokio::time::timeout(DECLARED_PORT_WAIT, application.listened(&ports));
+            if declared.await.is_err() && is_required {
+                let message = format!(
+                    "Container {name} does not listen on its declared ports {ports:?}, and is not ready until it listens on a port"
+                );
+                events.event(&about, EventType::Warning, "NotListening", message);
+            }
+            match application.listened(&[]).await {
+                true => OperationResult::Listening { index, generation },
+                false => OperationResult::Nothing,
+            }
+        });
+    }
+}

@@ -1,0 +1,48 @@
+//! `euston:process`, as `wit/process.wit` defines it. Linked by hand, because generated bindings would need a copy of `wasi:io`.
+
+mod readiness;
+
+pub(crate) use readiness::Readiness;
+
+use crate::process::Subscription;
+use crate::state::Guest;
+use std::future::poll_fn;
+use std::time::Duration;
+use wasmtime::component::{Linker, Resource};
+use wasmtime_wasi::p2::bindings::io::poll::HostPollable;
+use wasmtime_wasi::p2::{DynPollable, Pollable, subscribe};
+
+pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    let mut signals = linker.instance("euston:process/signals@0.1.0")?;
+    signals.func_wrap("stopping", |mut store, (): ()| {
+        let guest = store.data_mut();
+        // A handler's sandbox is drained instead, so its pollable never becomes ready.
+        let process = guest.process.clone().unwrap_or_default();
+        let subscription = guest.table.push(process.subscribe())?;
+        Ok((subscribe(&mut guest.table, subscription)?,))
+    })?;
+
+    let mut readiness = linker.instance("euston:process/readiness@0.1.0")?;
+    readiness.func_wrap(
+        "watch",
+        |mut store, (source, token): (Resource<DynPollable>, u32)| {
+            let guest = store.data_mut();
+            let ready = HostPollable::block(&mut guest.table, source);
+            guest.readiness.get_or_insert_default().watch(ready, token)
+        },
+    )?;
+    readiness.func_wrap_async("wait", |mut store, (nanos, max): (i64, u32)| {
+        Box::new(async move {
+            let timeout = u64::try_from(nanos).ok().map(Duration::from_nanos);
+            let readiness = store.data_mut().readiness.get_or_insert_default();
+            Ok((readiness.wait(timeout, max as usize).await,))
+        })
+    })
+}
+
+#[async_trait::async_trait]
+impl Pollable for Subscription {
+    async fn ready(&mut self) {
+        poll_fn(|cx| self.poll(cx)).await;
+    }
+}
