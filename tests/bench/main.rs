@@ -35,6 +35,7 @@ mod sandbox;
 mod scale;
 mod servers;
 mod sites;
+mod sockets;
 mod startup;
 mod tenant;
 mod throughput;
@@ -125,6 +126,9 @@ pub(crate) struct Args {
     #[command(flatten)]
     events: events::Selection,
 
+    #[command(flatten)]
+    sockets: sockets::Selection,
+
     /// Calls of the part `calls`
     #[arg(
         long,
@@ -138,11 +142,11 @@ pub(crate) struct Args {
     #[arg(long, value_delimiter = ',', default_value = "32", value_parser = RangedU64ValueParser::<usize>::new().range(1..=1000))]
     connections: Vec<usize>,
 
-    /// Generate the load of the parts `guests` and `calls` with this `wrk`. A debug build of this program needs it
+    /// Generate the load of the parts `guests`, `calls` and `sockets` with this `wrk`. A debug build of this program needs it
     #[arg(long, value_name = "PATH")]
     wrk: Option<PathBuf>,
 
-    /// Count system calls in the parts `guests` and `calls` with this `perf`, which needs access to tracepoints
+    /// Count system calls in the parts `guests`, `calls` and `sockets` with this `perf`, which needs access to tracepoints
     #[arg(long, value_name = "PATH")]
     perf: Option<PathBuf>,
 
@@ -162,7 +166,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=300))]
     load_seconds: u64,
 
-    /// Interleaved rounds to take the median of [default: 3 for `guests`, `calls`, `events` and `server`, 10 for `metrics`]
+    /// Interleaved rounds to take the median of [default: 3 for `guests`, `calls`, `sockets`, `events` and `server`, 10 for `metrics`]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: Option<u32>,
 
@@ -202,6 +206,8 @@ enum Part {
     Load,
     /// Guests of several SDKs, with new and reused instances, beside `wasmtime serve`
     Guests,
+    /// Servers that listen on a socket, beside their native builds and nginx
+    Sockets,
     /// A JavaScript pod on nodes that have never seen its image
     Code,
     /// Memory and start of many pods of many images
@@ -366,6 +372,10 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
             &sampler,
         );
         report.guests = Some(Box::pin(rows).await.into());
+    }
+    if wants(Part::Sockets) {
+        let servers = sockets::measure(&at, &args.sockets, &sampler, args.starts);
+        report.sockets = Some(Box::pin(servers).await.into());
     }
     if wants(Part::Code) {
         progress("a JavaScript pod on new nodes");

@@ -64,6 +64,7 @@ pub(crate) struct Report {
     pub(crate) euston: Option<Outcome<Vec<Throughput>>>,
     pub(crate) wasmtime: Option<Outcome<Throughput>>,
     pub(crate) guests: Option<Outcome<Vec<guests::Row>>>,
+    pub(crate) sockets: Option<Outcome<Vec<crate::sockets::Server>>>,
     pub(crate) code: Option<Outcome<Code>>,
     pub(crate) density: Option<Outcome<Density>>,
     pub(crate) neighbours: Option<Outcome<Neighbours>>,
@@ -97,6 +98,7 @@ impl Report {
             euston: None,
             wasmtime: None,
             guests: None,
+            sockets: None,
             code: None,
             density: None,
             neighbours: None,
@@ -128,6 +130,7 @@ impl Report {
             })
             && whole(self.neighbours.as_ref(), |_| true)
             && whole(self.guests.as_ref(), |_| true)
+            && whole(self.sockets.as_ref(), |_| true)
             && whole(self.code.as_ref(), |_| true)
             && whole(self.zero.as_ref(), |_| true)
             && whole(self.calls.as_ref(), |_| true)
@@ -234,6 +237,12 @@ impl Report {
         if let Some(rows) = &self.guests {
             rows.row(&mut out, "guests", |out, rows| {
                 guests::tables(rows).iter().for_each(|line| out.line(line))
+            });
+        }
+        if let Some(servers) = &self.sockets {
+            servers.row(&mut out, "sockets", |out, servers| {
+                let lines = servers.iter().flat_map(crate::sockets::Server::lines);
+                lines.for_each(|line| out.line(&line))
             });
         }
         if let Some(code) = &self.code {

@@ -56,7 +56,17 @@ pub(crate) struct Cost {
 impl Sampler {
     /// Warms the target up and measures it. System calls are counted in round 0 only, as they hardly vary.
     pub(crate) async fn sample(&self, target: Target, round: u32) -> anyhow::Result<Sample> {
-        self.load(target, WARM_UP).await?;
+        self.sample_after(WARM_UP, target, round).await
+    }
+
+    /// The same with another warm-up.
+    pub(crate) async fn sample_after(
+        &self,
+        warm_up: Duration,
+        target: Target,
+        round: u32,
+    ) -> anyhow::Result<Sample> {
+        self.load(target, warm_up).await?;
         let before = Counters::read(target.pid)?;
         let load = self.load(target, self.seconds).await?;
         let usage = Counters::read(target.pid)?.since(&before);
