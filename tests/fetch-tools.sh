@@ -58,6 +58,9 @@ for language in "${languages[@]}"; do
     fi
 done
 
+expire frameworks/go tests/frameworks/go/{fetch.sh,vendor.py}
+prepare tests/frameworks/go/fetch.sh "$tools/frameworks/go" front probe
+[[ $* != --extended ]] || prepare tests/frameworks/go/fetch.sh "$tools/frameworks/go" --previous
 prepare tests/frameworks/rust/fetch.sh
 expire frameworks/python tests/frameworks/python/fetch.sh cli/builder/src/python/adapter/{build.py,euston_build}
 prepare tests/frameworks/python/fetch.sh "$tools/frameworks/python" "${python_flags[@]}"

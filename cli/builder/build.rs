@@ -26,7 +26,8 @@ fn table(adapter: &Path) -> io::Result<String> {
         for entry in fs::read_dir(adapter.join(&dir))? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            if name.starts_with('.') || NOT_EMBEDDED.contains(&&*name) {
+            if name.starts_with('.') || name.ends_with("_test.go") || NOT_EMBEDDED.contains(&&*name)
+            {
                 continue;
             }
             let path = dir.join(name);

@@ -44,6 +44,7 @@ fn a_missing_toolchain_gets_the_command_that_installs_it() {
     let dir = tempfile::tempdir().unwrap();
     for (template, expected) in [
         ("rust", "sh.rustup.rs"),
+        ("go", "Go 1.26 or 1.27"),
         ("typescript", "nvm install"),
         ("python", " install python"),
     ] {

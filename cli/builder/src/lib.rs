@@ -6,6 +6,7 @@
 pub mod adapter;
 pub mod cache;
 mod docker;
+mod go;
 mod handler;
 pub mod init;
 pub mod language;

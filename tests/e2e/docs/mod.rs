@@ -32,6 +32,7 @@ pages! {
     deploy: "guides/deploy",
     events: "guides/events",
     gateway: "guides/gateway",
+    go: "guides/go",
     https: "guides/https",
     images: "guides/images",
     ingress_nginx: "guides/ingress-nginx",

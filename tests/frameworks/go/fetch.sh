@@ -3,6 +3,7 @@
 # the native and Wasm builds of the programs here, and `env`. Needs `tests/fetch-toolchains.sh go`.
 #
 #   fetch.sh DIR [PROGRAM...]
+#   fetch.sh DIR --previous      only the older supported release of Go, as DIR/previous/bin/go
 set -eu
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 mkdir -p "$1"
@@ -19,14 +20,28 @@ github-jackc-pgx-v4 github-klauspost-compress github-mattn-go-isatty github-matt
 github-prometheus-client-golang github-prometheus-client-model github-prometheus-common github-prometheus-procfs github-sirupsen-logrus
 golang-x-crypto golang-x-net golang-x-sys golang-x-text google-genproto google-grpc google-protobuf'
 
-[ -d "$dir/module/vendor" ] || (
-    apt_prepare "$dir/module"
+# use_suite NAME: as apt_prepare, but for a suite of Debian whatever this machine runs.
+use_suite() {
+    apt_prepare "$dir/apt"
     apt_unpack debian-archive-keyring
     keys=$PWD/root/usr/share/keyrings/debian-archive-keyring.gpg
-    echo "deb [signed-by=$keys] http://deb.debian.org/debian trixie main" >trixie.list
-    printf 'Dir::Etc::SourceList "%s";\nDir::Etc::SourceParts "-";\n' "$PWD/trixie.list" >trixie.conf
-    export APT_CONFIG="$PWD/trixie.conf"
+    echo "deb [signed-by=$keys] http://deb.debian.org/debian $1 main" >suite.list
+    printf 'Dir::Etc::SourceList "%s";\nDir::Etc::SourceParts "-";\n' "$PWD/suite.list" >suite.conf
+    export APT_CONFIG="$PWD/suite.conf"
     apt_run apt-get -qq update
+}
+
+if [ "$*" = --previous ]; then
+    [ ! -d "$dir/previous" ] || exit 0
+    use_suite trixie-backports
+    apt_unpack golang-1.26-go golang-1.26-src
+    ln -s usr/lib/go-1.26/bin root/bin
+    mv root "$dir/previous"
+    exit
+fi
+
+[ -d "$dir/module/vendor" ] || (
+    use_suite trixie
     # shellcheck disable=SC2046,SC2086 # lists of package names
     apt_unpack $(printf 'golang-%s-dev ' $libraries)
     python3 "$here/vendor.py" root/usr/share/gocode/src module
@@ -39,7 +54,7 @@ goroot=$("${EUSTON_TOOLCHAINS:-$root/target/tools/toolchains}/python/bin/go" env
 # Go's build cache is not under DIR, because every build changes it.
 settings="GOFLAGS=-trimpath GOPROXY=off GOTOOLCHAIN=local CGO_ENABLED=0"
 # shellcheck disable=SC2086 # a list of assignments
-printf '%s\n' "PATH=$goroot/bin:$PATH" "GOCACHE=$("$goroot/bin/go" env GOCACHE)" $settings >"$dir/env"
+printf '%s\n' "PATH=$goroot/bin:$root/target/tools/kubectl-1.37:$PATH" "GOCACHE=$("$goroot/bin/go" env GOCACHE)" $settings >"$dir/env"
 # shellcheck disable=SC2086,SC2163
 export PATH="$goroot/bin:$PATH" $settings
 

@@ -7,8 +7,8 @@ use euston_project::{ImageConfig, Protocol};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::docker;
-use crate::tree::{Tree, extension, file_name, is_dockerfile, is_within};
+use crate::tree::{Tree, extension, file_name, is_dockerfile, is_within, join};
+use crate::{docker, go};
 
 /// `euston deploy` passes it in `PORT`.
 const DEFAULT_PORT: u16 = 8080;
@@ -35,7 +35,15 @@ impl Service {
         protocol: Option<Protocol>,
     ) -> Self {
         let mut service = Self::default();
-        let dockerfile = service.read_dockerfile(tree, code).unwrap_or_default();
+        let (dockerfile, mut files) = service.read_dockerfile(tree, code).unwrap_or_default();
+        if extension(code) == "go" {
+            add_named(
+                &mut files,
+                &dockerfile.config,
+                go::read_at_run_time(tree, code),
+            );
+        }
+        service.tables = image_tables(&dockerfile.config) + &table("files", &files);
         let of_variable = dockerfile
             .config
             .env
@@ -77,7 +85,11 @@ impl Service {
         service
     }
 
-    fn read_dockerfile(&mut self, tree: &Tree, code: &str) -> Option<Dockerfile> {
+    fn read_dockerfile(
+        &mut self,
+        tree: &Tree,
+        code: &str,
+    ) -> Option<(Dockerfile, BTreeMap<String, String>)> {
         const REMEDY: &str = "copy its settings to [image] and [files]";
         let Some(path) = docker::find(tree, code) else {
             let (path, _) = *tree.named(is_dockerfile).first()?;
@@ -120,8 +132,7 @@ impl Service {
                 "{path}: the build does not get its option {word:?}"
             ));
         }
-        self.tables = image_tables(&dockerfile.config) + &table("files", &files);
-        Some(dockerfile)
+        Some((dockerfile, files))
     }
 }
 
@@ -154,6 +165,22 @@ fn files(
         warnings.push((*line, format!("./{source} is left out, because {reason}")));
     }
     files
+}
+
+/// Adds what the code opens by a relative path, unless the Dockerfile provides for it.
+fn add_named(files: &mut BTreeMap<String, String>, config: &ImageConfig, sources: Vec<String>) {
+    for source in sources {
+        let path = format!(
+            "/{}",
+            join(config.working_dir.as_deref().unwrap_or_default(), &source)
+        );
+        if !files
+            .keys()
+            .any(|other| is_within(&path, other) || is_within(other, &path))
+        {
+            files.insert(path, source);
+        }
+    }
 }
 
 fn image_tables(config: &ImageConfig) -> String {

@@ -146,7 +146,7 @@ fn the_builder_imports_only_lower_layers() {
             &["adapter"],
             &["languages"],
             &["tokio"],
-            &["python", "rust", "typescript"],
+            &["go", "python", "rust", "typescript"],
             &["language"],
             &["docker", "handler"],
             &["cache", "toolchain", "tree"],

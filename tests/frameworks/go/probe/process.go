@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"embed"
 	"encoding/json"
+	"errors"
 	"io"
 	"os"
 	"os/signal"
@@ -104,6 +105,16 @@ func init() {
 		say("the timers ran")
 	}
 	podChecks["hostname"] = func(say report) { say(must(os.Hostname())) }
+	podChecks["open-files"] = func(say report) {
+		for count := 0; ; count++ {
+			file, err := os.Open("/etc/hostname")
+			if err != nil {
+				say(count >= 115, errors.Unwrap(err))
+				return
+			}
+			defer file.Close()
+		}
+	}
 	// Without a memory limit, the collector would let the heap grow to twice what is kept.
 	podChecks["memory"] = func(say report) {
 		var kept [150][]byte

@@ -79,6 +79,7 @@ var edits = []edit{
 
 	prologue("net/lookup_unix.go", "(r *Resolver) lookupHost", "if !r.hasOwnDial() { return hostLookupHost(ctx, host) }"),
 	prologue("net/lookup_unix.go", "(r *Resolver) lookupIP", "if !r.hasOwnDial() { return hostLookupIP(ctx, network, host) }"),
+	prologue("net/ipsock_posix.go", "internetSocket", `if mode == "dial" && ipVersion(net) == 0 { laddr = dialSource(laddr) }`),
 	prologue("net/lookup.go", "(r *Resolver) dial", "if !r.hasNameServer() { return nil, errNoNameServer }"),
 }
 

@@ -50,6 +50,9 @@ func hostLookupIP(ctx context.Context, network, name string) (found []IPAddr, er
 }
 
 func queryHost(ctx context.Context, version byte, name string) (found []IPAddr, _ error) {
+	if err := ctx.Err(); err != nil {
+		return nil, mapErr(err)
+	}
 	select {
 	case hostLookups <- struct{}{}:
 		defer func() { <-hostLookups }()

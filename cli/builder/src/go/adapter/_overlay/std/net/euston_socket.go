@@ -10,6 +10,21 @@ func sysSocket(family, kind, protocol int) (int, error) {
 	return fd, os.NewSyscallError("socket", err)
 }
 
+// dialSource lets the remote address choose the family, because an IPv6 socket of WASI cannot connect to IPv4.
+func dialSource(local sockaddr) sockaddr {
+	switch local := local.(type) {
+	case *TCPAddr:
+		if local != nil && local.IP.Equal(IPv6unspecified) {
+			return &TCPAddr{Port: local.Port}
+		}
+	case *UDPAddr:
+		if local != nil && local.IP.Equal(IPv6unspecified) {
+			return &UDPAddr{Port: local.Port}
+		}
+	}
+	return local
+}
+
 // The pod network's maximum.
 func maxListenerBacklog() int { return 4096 }
 

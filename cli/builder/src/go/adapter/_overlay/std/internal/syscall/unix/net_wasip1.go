@@ -9,9 +9,16 @@ var (
 	RecvmsgInet6  = recvmsg[syscall.SockaddrInet6]
 	SendtoInet4   = syscall.Sendto
 	SendtoInet6   = syscall.Sendto
-	SendmsgNInet4 = syscall.SendmsgN
-	SendmsgNInet6 = syscall.SendmsgN
+	SendmsgNInet4 = sendmsg[syscall.SockaddrInet4]
+	SendmsgNInet6 = sendmsg[syscall.SockaddrInet6]
 )
+
+func sendmsg[A any](fd int, p, oob []byte, to *A, flags int) (int, error) {
+	if to == nil {
+		return syscall.SendmsgN(fd, p, oob, nil, flags)
+	}
+	return syscall.SendmsgN(fd, p, oob, to, flags)
+}
 
 func recvfrom[A any](fd int, p []byte, flags int, from *A) (int, error) {
 	n, _, _, err := recvmsg(fd, p, nil, flags, from)

@@ -1,0 +1,71 @@
+//! Finds the main package of a Go service.
+
+use euston_project::Adapter;
+
+use super::listen;
+use super::source::Packages;
+use crate::docker;
+use crate::handler::{Build, Handler, Limit, code_warnings};
+use crate::tree::{Tree, depth, file_name, join, parent};
+
+const LIMITS: &[Limit] = &[
+    (&["import \"C\""], "Wasm has no cgo; use code in pure Go"),
+    (
+        &[
+            "/go-sqlite3\"",
+            "\"modernc.org/sqlite\"",
+            "/driver/sqlite\"",
+        ],
+        "this SQLite does not compile for Wasm; `sql.Open(\"euston\", \"default\")` opens the replicated database",
+    ),
+    (&["exec.Command"], "a sandbox cannot start other programs"),
+];
+/// Directories of programs that are not the service.
+const SECONDARY: &[&str] = &["example", "examples", "tools", "hack", "scripts"];
+
+pub(super) fn find(tree: &Tree) -> Option<Handler> {
+    let (packages, words) = (Packages::of(tree), docker::builds(tree));
+    let mut programs = Vec::from_iter(packages.mains().map(|main| {
+        let (files, directory) = (packages.program(main), parent(main));
+        let names_it = |word: &String| {
+            let word = join("", word);
+            word == main || !word.is_empty() && file_name(&word) == file_name(directory)
+        };
+        let is_secondary = main.split('/').any(|name| SECONDARY.contains(&name));
+        let is_worker = listen::protocol(&files).0.is_none();
+        // The last mention is usually the command that starts the container.
+        let mention = words.iter().rev().position(names_it).unwrap_or(usize::MAX);
+        ((mention, is_secondary, is_worker, depth(main)), main, files)
+    }));
+    programs.sort_by_key(|(rank, main, _)| (*rank, *main));
+    let ((_, main, files), others) = programs.split_first()?;
+
+    let (protocol, about_protocol) = listen::protocol(files);
+    let (port, about_port) = protocol.map(|_| listen::port(files)).unwrap_or_default();
+    let others = Vec::from_iter(others.iter().take(5).map(|(_, main, _)| entry(main))).join(", ");
+    let about_others = (!others.is_empty()).then(|| {
+        format!("{main}: this program is deployed; for another, such as {others}, change `entry`")
+    });
+    let warnings = [about_others, about_protocol, about_port]
+        .into_iter()
+        .flatten();
+    Some(Handler {
+        kind: "Go",
+        path: (*main).to_owned(),
+        build: Build::Adapter {
+            adapter: Adapter::Go,
+            entry: entry(main),
+            before: None,
+            port,
+            protocol,
+        },
+        warnings: warnings.chain(code_warnings(LIMITS, files)).collect(),
+    })
+}
+
+fn entry(main: &str) -> String {
+    match parent(main) {
+        "" => ".".to_owned(),
+        directory => format!("./{directory}"),
+    }
+}
