@@ -14,7 +14,7 @@ use bytes::Bytes;
 use euston_api::canary::ServiceReport;
 use euston_network::{ActivitySampler, Load, PodNet};
 use euston_tls::PeerIdentity;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -31,11 +31,38 @@ pub(super) fn routes() -> Router<Api> {
     Router::new().route("/demand", get(stream))
 }
 
+/// By namespace and name.
+type Loads = HashMap<(Arc<str>, Arc<str>), Load>;
+
+/// Controllers keep the last report of each Service, so one that is no longer counted is reported as idle.
+fn changes(before: &Loads, now: &Loads) -> Vec<Value> {
+    let gone = before.iter().filter(|(key, _)| !now.contains_key(key));
+    let gone = gone.map(|(key, load)| {
+        (
+            key,
+            Load {
+                active: 0,
+                held: 0,
+                ..*load
+            },
+        )
+    });
+    let all = now.iter().map(|(key, load)| (key, *load)).chain(gone);
+    let changed = all.filter(|(key, load)| before.get(key).copied().unwrap_or_default() != *load);
+    Vec::from_iter(changed.map(|(key, load)| {
+        json!({
+            "namespace": *key.0, "name": *key.1, "active": load.active, "held": load.held,
+            "busyMillis": u64::try_from(load.busy.as_millis()).unwrap_or(u64::MAX),
+            "requests": load.requests,
+        })
+    }))
+}
+
 struct LoadReporter {
     net: Arc<PodNet>,
     held: watch::Receiver<u64>,
     /// The loads that were last sent.
-    sent: HashMap<(Arc<str>, Arc<str>), Load>,
+    sent: Loads,
     sampler: ActivitySampler,
     /// The version of the first calls that was last sent.
     first_calls: u64,
@@ -80,19 +107,13 @@ impl LoadReporter {
             }
             let now = Instant::now();
             self.next = now + EVERY;
-            let mut sent = HashMap::new();
-            let mut changes = Vec::new();
-            for (service, load) in self.net.loads() {
-                let key = (service.def.namespace.clone(), service.def.name.clone());
-                if self.sent.get(&key).copied().unwrap_or_default() != load {
-                    changes.push(json!({
-                        "namespace": *key.0, "name": *key.1, "active": load.active, "held": load.held,
-                        "busyMillis": u64::try_from(load.busy.as_millis()).unwrap_or(u64::MAX),
-                        "requests": load.requests,
-                    }));
-                }
-                sent.insert(key, load);
-            }
+            let sent = Loads::from_iter(self.net.loads().into_iter().map(|(service, load)| {
+                (
+                    (service.def.namespace.clone(), service.def.name.clone()),
+                    load,
+                )
+            }));
+            let changes = changes(&self.sent, &sent);
             self.sent = sent;
             let rollouts = self.sampler.sample(self.net.table());
             let is_quiet =
@@ -111,5 +132,29 @@ impl LoadReporter {
                 json!({"services": changes, "rollouts": self.rollouts, "first_calls": first_calls});
             return format!("{line}\n").into();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_that_stops_scaling_during_a_request_is_reported_as_idle() {
+        let loads = |active| {
+            Loads::from([(
+                ("shop".into(), "web".into()),
+                Load {
+                    active,
+                    held: active,
+                    requests: 7,
+                    ..Load::default()
+                },
+            )])
+        };
+        let idle = json!({"namespace": "shop", "name": "web", "active": 0, "held": 0, "busyMillis": 0, "requests": 7});
+        assert_eq!(changes(&loads(1), &Loads::new()), [idle]);
+        assert!(changes(&loads(0), &Loads::new()).is_empty());
+        assert!(changes(&loads(1), &loads(1)).is_empty());
     }
 }
