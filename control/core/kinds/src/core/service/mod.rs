@@ -1,6 +1,7 @@
 //! Service: one name and address for a set of pods.
 
 mod families;
+mod http_ports;
 mod table;
 mod transition;
 mod validation;
@@ -118,6 +119,7 @@ impl Strategy for ServiceStrategy {
         if let Some(Err(error)) = annotations.and_then(|all| Some(split::read(all.get(SPLIT)?))) {
             warnings.push(format!("metadata.annotations[{SPLIT}] is invalid: {error}"));
         }
+        warnings.extend(http_ports::warning(service));
         warnings
     }
 
