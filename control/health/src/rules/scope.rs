@@ -73,8 +73,9 @@ impl Scope<'_> {
                 }
             }
         });
-        let mut visible = visible.filter(|problem| self.may_see_source(survey, problem));
-        let mut problems = Vec::from_iter(visible.by_ref().take(PROBLEMS_MAX).cloned());
+        let visible =
+            Vec::from_iter(visible.filter(|problem| self.may_see_source(survey, problem)));
+        let mut problems = select(&visible);
         for problem in &mut problems {
             if !has_cluster && problem.subject.namespace.is_empty() {
                 problem.remedy = "`euston status` shows an administrator the cause".to_owned();
@@ -83,11 +84,45 @@ impl Scope<'_> {
         Report {
             healthy: !problems.iter().any(Problem::is_failure),
             server: survey.server.clone(),
+            omitted: visible.len() - problems.len(),
             problems,
-            omitted: visible.count(),
             counts,
             cluster: has_cluster.then(|| survey.cluster.clone()),
             can_stop: survey.verdict.clone(),
         }
+    }
+}
+
+/// At most [`PROBLEMS_MAX`], in their order. Repetitions of a reason in a namespace are omitted first, so that they hide no other problem.
+fn select(all: &[&Problem]) -> Vec<Problem> {
+    let mut seen = HashMap::new();
+    let mut ranked = Vec::from_iter(all.iter().enumerate().map(|(index, problem)| {
+        let count = seen
+            .entry((&problem.subject.namespace, &problem.reason))
+            .or_insert(0_usize);
+        *count += 1;
+        (*count, index)
+    }));
+    ranked.sort_unstable();
+    ranked.truncate(PROBLEMS_MAX);
+    ranked.sort_unstable_by_key(|(_, index)| *index);
+    Vec::from_iter(ranked.iter().map(|(_, index)| all[*index].clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::{Severity, Subject};
+
+    #[test]
+    fn many_failures_of_one_namespace_hide_no_other_problem() {
+        let failure = |namespace| {
+            Subject::new(namespace, "Ingress", "web").problem(Severity::Failure, "Missing", "", "")
+        };
+        let (repeated, other) = (failure("a"), failure("b"));
+        let warning = Subject::cluster().problem(Severity::Warning, "ClockSkew", "", "");
+        let mut all = vec![&repeated; 2 * PROBLEMS_MAX];
+        all.extend([&other, &warning]);
+        assert_eq!(select(&all)[PROBLEMS_MAX - 3..], [repeated, other, warning]);
     }
 }
