@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ForStandby(pub(crate) SetKey);
 
-/// Marks a request to an HTTP port of a Service.
+/// Marks a request to an HTTP port of a Service, and its response if that may have trailers.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ForHttpPort;
 

@@ -12,7 +12,8 @@ use crate::listeners::Listeners;
 use crate::message::HEAD_BYTES_MAX;
 use crate::podnet::PodNet;
 use crate::server::{
-    CONNECTION_WINDOW_BYTES, ConnectionLimit, STREAM_WINDOW_BYTES, Slot, TimeoutStream, accept,
+    CONNECTION_WINDOW_BYTES, ConnectionLimit, STREAM_WINDOW_BYTES, Slot, TimeoutStream, Trailers,
+    accept,
 };
 use euston_gateway::model::Socket;
 use euston_tls::ResponseBody;
@@ -342,16 +343,18 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, connect
         .keep_alive_interval(HEAD_MAX);
     let close = connection.close.clone();
     let connection = Arc::new(connection);
+    let trailers = Trailers::default();
+    let io = TokioIo::new(trailers.stream(TimeoutStream::new(io)));
     let service = service_fn(move |request: Request<Incoming>| {
+        let trailers = trailers.clone();
         let (connection, busy) = (connection.clone(), connection.slot.busy());
         async move {
-            let method = request.method().clone();
-            let response = connection.handle(request).await;
+            let (method, version) = (request.method().clone(), request.version());
+            let response = trailers.divert(version, connection.handle(request).await);
             let response = response.map(|body| holding(body, busy));
             Ok::<_, Infallible>(ResponseBody::answer(&method, response))
         }
     });
-    let io = TokioIo::new(TimeoutStream::new(io));
     let serving = builder.serve_connection_with_upgrades(io, service);
     tokio::pin!(serving);
     tokio::select! {

@@ -19,7 +19,7 @@ use crate::caller::{Caller, SendOptions};
 use crate::delivery::Delivery;
 use crate::egress::Egress;
 use crate::error::{SendError, failure_status};
-use crate::extensions::{Destination, sender, sent_by};
+use crate::extensions::{Destination, ForHttpPort, sender, sent_by};
 use crate::handler::Undelivered;
 use crate::message::add_forwarded;
 use crate::netpolicy::Peer;
@@ -407,9 +407,14 @@ impl Router {
             client,
             is_open_route: is_open_route(&request),
         };
-        self.balancer
+        let mut response = self
+            .balancer
             .send(&service, entry, request, SendOptions::default())
-            .await
+            .await?;
+        if service.is_http_port(port) && response.body().size_hint().exact().is_none() {
+            response.extensions_mut().insert(ForHttpPort);
+        }
+        Ok(response)
     }
 
     /// Sends an upgrade request, such as for WebSocket, to a Service's port. It gets its own

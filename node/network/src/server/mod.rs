@@ -3,10 +3,12 @@
 mod accept;
 mod head_timer;
 mod timeouts;
+mod trailers;
 mod upgrade;
 
 pub(crate) use accept::{ConnectionLimit, Slot, accept};
 pub(crate) use timeouts::{TimeoutStream, with_read_timeout};
+pub(crate) use trailers::Trailers;
 pub(crate) use upgrade::{Switched, Upgrade};
 
 use crate::body::{Body, empty, plain};
@@ -67,11 +69,20 @@ pub(crate) async fn serve<S>(
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
         .keep_alive_interval(HEADER_READ_TIMEOUT);
+    let trailers = Trailers::default();
+    let io = trailers.stream(io);
     let service = service_fn(move |request: Request<Incoming>| {
-        let method = request.method().clone();
+        let (method, version, trailers) = (
+            request.method().clone(),
+            request.version(),
+            trailers.clone(),
+        );
         // hyper moves the future twice, and it has kilobytes. Allocating first lets the compiler build it in place.
         let response = Box::into_pin(Box::write(Box::new_uninit(), service.call(request)));
-        async move { Ok::<_, Infallible>(ResponseBody::answer(&method, response.await?)) }
+        async move {
+            let response = trailers.divert(version, response.await?);
+            Ok::<_, Infallible>(ResponseBody::answer(&method, response))
+        }
     });
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(io), service);
     tokio::pin!(connection);

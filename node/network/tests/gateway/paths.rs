@@ -97,6 +97,8 @@ const CASES: &[Case] = &[
     ),
 ];
 
+const UNREQUESTED_TRAILERS: Case = ("GET /trailers", &[], &["trailer grpc-status: 0"]);
+
 struct Cluster {
     net: Arc<PodNet>,
     gateway: Gateway,
@@ -301,9 +303,14 @@ async fn http_is_the_same_on_every_path() {
         if kind.has_http_port() {
             entries.extend([Entry::SocketHttp1, Entry::SocketHttp2]);
         }
+        let cases = || {
+            CASES
+                .iter()
+                .chain((kind == Server::H2cPort).then_some(&UNREQUESTED_TRAILERS))
+        };
         for (entry, case) in entries
             .iter()
-            .flat_map(|entry| CASES.iter().map(move |case| (*entry, case)))
+            .flat_map(|entry| cases().map(move |case| (*entry, case)))
         {
             let (line, fields, expect) = case;
             // A guest is a client and not an intermediary, and `wasi:http` hides connections and versions from it.

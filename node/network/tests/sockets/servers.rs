@@ -314,3 +314,32 @@ async fn an_upgrade_wakes_a_service_and_passes_on_each_path() {
         assert_eq!(head(&mut server).await, "bye\r\n\r\n");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_client_gets_the_undeclared_trailers_of_each_pipelined_response() {
+    let (_cluster, port, mut client) = one_server().await;
+    let sizes = [1, 200_000, 5, 70_000, 70_000, 1];
+    client.write_all(&GET.repeat(sizes.len())).await.unwrap();
+    tokio::spawn(async move {
+        for size in sizes {
+            let (fields, text) = (
+                "connection: close\r\ntransfer-encoding: chunked",
+                "z".repeat(size),
+            );
+            let response = format!(
+                "HTTP/1.1 200 OK\r\n{fields}\r\n\r\n{size:x}\r\n{text}\r\n0\r\nsum: {size}\r\n\r\n"
+            );
+            respond(&mut accept(&port).await, response.as_bytes()).await;
+        }
+    });
+    for size in sizes {
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(status(&mut client).await, 200);
+        let body = head(&mut client).await;
+        assert_eq!(body.matches('z').count(), size);
+        assert!(
+            body.ends_with(&format!("z\r\n0\r\nsum: {size}\r\n\r\n")),
+            "{size}"
+        );
+    }
+}
