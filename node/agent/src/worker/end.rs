@@ -12,6 +12,7 @@ use crate::volumes;
 use crate::volumes::space::tenant;
 use euston_api::owners::controller_of;
 use euston_client::Api;
+use euston_network::Drain;
 use euston_runtime::disk::on_disk_for;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, Preconditions};
@@ -80,7 +81,7 @@ impl Worker {
             let application = &running.live.application;
             // At a shutdown, the other guests' connections were drained before.
             if let Some(ip) = ip.filter(|_| is_handover || application.handles_stop()) {
-                drain_sockets(net, ip, application, left()).await;
+                drain_sockets(net, ip, application, Drain::Replies, left()).await;
             }
             let _ = tokio::time::timeout(left(), application.stop(left())).await;
             application.kill();

@@ -6,7 +6,7 @@ use crate::hooks::{self, Target};
 use crate::pod::plan::{StopReason, WITHDRAW_MAX};
 use crate::pod::state::Stage;
 use euston_client::EventType;
-use euston_network::PodNet;
+use euston_network::{Drain, PodNet};
 use euston_runtime::Application;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -31,10 +31,12 @@ pub(super) async fn drain_sockets(
     net: &PodNet,
     ip: IpAddr,
     application: &Application,
+    until: Drain,
     grace: Duration,
 ) {
-    if !application.handles_stop() {
-        net.quiet(ip, grace).await;
+    match application.handles_stop() {
+        true => net.drain(ip, Drain::Responses, grace / 2).await,
+        false => net.drain(ip, until, grace).await,
     }
 }
 
@@ -102,7 +104,7 @@ impl Worker {
             if application.listener().is_some() {
                 application.drain(left()).await;
             } else if let (StopReason::PodEnds, Some(ip)) = (why, ip) {
-                drain_sockets(&context.net, ip, application, left()).await;
+                drain_sockets(&context.net, ip, application, Drain::Connections, left()).await;
             }
             // The operation that waits for the container reports its exit.
             application.stop(left()).await;
