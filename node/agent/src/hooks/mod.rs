@@ -3,6 +3,7 @@
 mod command;
 mod grpc;
 mod http;
+pub(crate) mod listeners;
 
 use crate::pod::handlers::Hook;
 use crate::pod::probe::Check;

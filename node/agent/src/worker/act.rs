@@ -171,6 +171,8 @@ impl Worker {
                 }
             });
         }
+        let needs_pod_address = kind == ProbeKind::Readiness
+            && (container.application.is_process() || hooks::listeners::is_http_server(&self.pod));
         self.op(async move {
             let target = Target {
                 net: &context.net,
@@ -178,6 +180,9 @@ impl Worker {
                 container: &container,
             };
             let outcome = hooks::check(target, &probe.check, probe.timeout).await;
+            let misplaced = || hooks::listeners::misplaced(target, &probe.check);
+            let misplaced = needs_pod_address.then(misplaced).flatten();
+            let outcome = misplaced.map_or(outcome, Err);
             let name = kind.name();
             let (ok, message) = match outcome {
                 Ok(()) => (Some(true), None),

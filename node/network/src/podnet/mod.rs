@@ -244,6 +244,12 @@ impl PodNet {
         self.delivery.handlers.remove(pod, port);
     }
 
+    /// The addresses on which the TCP sockets of a pod of this node listen.
+    pub fn listening_sockets(&self, pod: IpAddr) -> Vec<SocketAddr> {
+        let ports = self.delivery.sockets.find(pod);
+        ports.map(|ports| ports.listening()).unwrap_or_default()
+    }
+
     /// Whether anything listens on this port of a pod of this node.
     pub fn is_listening(&self, at: SocketAddr) -> bool {
         self.delivery.listener(at) != Listener::None

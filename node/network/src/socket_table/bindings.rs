@@ -24,6 +24,15 @@ impl<T> Bindings<T> {
         self.ports.values().flatten().map(|(_, socket)| &**socket)
     }
 
+    pub(super) fn addresses(&self, is_wanted: impl Fn(&T) -> bool) -> Vec<SocketAddr> {
+        let mut all = Vec::new();
+        for (port, bound) in &self.ports {
+            let wanted = bound.iter().filter(|(_, socket)| is_wanted(socket));
+            all.extend(wanted.map(|(ip, _)| SocketAddr::new(*ip, *port)));
+        }
+        all
+    }
+
     pub(super) fn is_free(&self, at: SocketAddr) -> bool {
         let overlaps =
             |ip: IpAddr| ip == at.ip() || ip.is_unspecified() || at.ip().is_unspecified();

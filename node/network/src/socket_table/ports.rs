@@ -229,6 +229,10 @@ impl PodPorts {
         self.space.lock().udp.remove(at);
     }
 
+    pub(crate) fn listening(&self) -> Vec<SocketAddr> {
+        self.space.lock().tcp.addresses(AcceptQueue::is_open)
+    }
+
     /// The accept queue of the listener for this address.
     pub(crate) fn listener(&self, to: SocketAddr) -> Option<Arc<AcceptQueue>> {
         let listener = self.space.lock().tcp.find(to)?;
