@@ -129,7 +129,7 @@ pub(super) const SECTIONS: &[Section] = &[
             ),
             (
                 &["spec.containers[].lifecycle.stopSignal"],
-                "WebAssembly has no signals",
+                "there is only one stop signal",
             ),
             (
                 &[
