@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"os/user"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"syscall"
 	"text/template"
 	"time"
+	"unsafe"
 )
 
 //go:embed pages
@@ -104,6 +106,22 @@ func init() {
 		}
 		say("the timers ran")
 	}
+	checks["large-frame-at-preemption"] = func(say report) {
+		grew := make(chan bool)
+		go func() {
+			var sum int
+			time.Now()
+			for i := range 100_000_000 {
+				sum += i
+			}
+			before := uintptr(unsafe.Pointer(&sum))
+			time.Now()
+			largeFrame(0)
+			grew <- before != uintptr(unsafe.Pointer(&sum))
+		}()
+		say(<-grew)
+	}
+	podChecks["user"] = func(say report) { say(must(user.Current()).Username, must(os.UserHomeDir())) }
 	podChecks["hostname"] = func(say report) { say(must(os.Hostname())) }
 	podChecks["open-files"] = func(say report) {
 		for count := 0; ; count++ {

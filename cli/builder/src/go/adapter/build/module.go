@@ -41,26 +41,28 @@ var allocator = []byte{
 
 var errMalformed = errors.New("it is not a complete Wasm module")
 
-// completeModule adds the allocator and the types of the imports. Go imports only functions.
+// completeModule shortens jumps, and adds the allocator and the types of the imports. Go imports only functions.
 func completeModule(core []byte) ([]byte, error) {
 	rest, ok := bytes.CutPrefix(core, []byte(moduleHeader))
 	if !ok {
 		return nil, errMalformed
 	}
 	module, counts, extended := []byte(moduleHeader), map[byte]uint64{}, 0
-	for len(rest) > 0 {
-		id := rest[0]
-		size, width := binary.Uvarint(rest[1:])
-		if width <= 0 || size > uint64(len(rest)-1-width) {
+	for sections := (reader{rest: rest}); len(sections.rest) > 0; {
+		id := sections.take(1)[0]
+		body := sections.take(sections.number())
+		entries := reader{rest: body}
+		if counts[id] = entries.number(); entries.failed {
 			return nil, errMalformed
 		}
-		body := rest[1+width:][:size]
-		rest = rest[1+width+len(body):]
-		if counts[id], width = binary.Uvarint(body); width <= 0 {
-			return nil, errMalformed
+		if id == codeSection {
+			var err error
+			if entries.rest, err = withDirectJumps(entries.rest); err != nil {
+				return nil, err
+			}
 		}
 		if entry := allocatorEntry(id, counts); entry != nil {
-			body = slices.Concat(number(counts[id]+1), body[width:], entry)
+			body = slices.Concat(number(counts[id]+1), entries.rest, entry)
 			extended++
 		}
 		module = append(append(module, id), sized(body)...)

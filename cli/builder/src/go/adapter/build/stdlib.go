@@ -46,6 +46,8 @@ var edits = []edit{
 	// Unless the collector has idle work, the blocking poll follows at once, and one host call suffices.
 	{"runtime/proc.go", `sched\.pollingNet\.Swap\(1\) == 0`, "gcBlackenEnabled != 0 && $0"},
 	{"runtime/stack.go", `^\t// Allocate a bigger segment and move the stack\.`, "resumeIfStackSuffices(gp)"},
+	{"runtime/stack.go", `(stackPreempt = uintptrMask &) -1314`, "$1 -frameBytesMax"},
+	prologue("runtime/mem_wasm.go", "sbrk", "if bloc+n > 1<<32-frameBytesMax { return nil }"),
 	prologue("runtime/mcache.go", "(c *mcache) refill", "countSpanRefill()"),
 	prologue("runtime/mgcpacer.go", "readGOMEMLIMIT", `if gogetenv("GOMEMLIMIT") == "" { return defaultMemoryLimit() }`),
 	prologue("runtime/lock_wasip1.go", "notetsleepg", "if ns < 0 { parkOnNote(n); return true }"),
@@ -74,6 +76,8 @@ var edits = []edit{
 	prologue("internal/syscall/unix/utimes_wasip1.go", "Utimensat", "path = syscall.EustonHostPath(path)"),
 	{"internal/poll/fd_unix.go", `(?s)(^func \(fd \*FD\) Read\(.*?)fd\.pd\.prepareRead\(fd\.isFile\)`, "${1}fd.prepareStreamRead()"},
 
+	// Most images have a user for this call, and libraries fail without one.
+	{"os/user/lookup_stubs.go", `^\tswitch runtime\.GOOS \{`, `if u.Username == "" { u.Username = "wasm" }; $0`},
 	prologue("os/signal/signal_unix.go", "enableSignal", "watchStop(sig)"),
 	prologue("os/signal/signal_unix.go", "ignoreSignal", "watchStop(sig)"),
 

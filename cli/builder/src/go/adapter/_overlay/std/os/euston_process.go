@@ -6,6 +6,13 @@ import (
 	"syscall"
 )
 
+// A container runtime always sets HOME.
+func init() {
+	if _, isSet := LookupEnv("HOME"); !isSet {
+		Setenv("HOME", "/")
+	}
+}
+
 func hostname() (string, error) {
 	name, err := ReadFile("/etc/hostname")
 	if variable := Getenv("HOSTNAME"); err != nil && variable != "" {

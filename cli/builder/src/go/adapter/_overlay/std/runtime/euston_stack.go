@@ -6,6 +6,10 @@ package runtime
 
 const stackWindow = 16 << 10
 
+// A prologue adds its frame's size to the guard in 32 bits. With Go's own value of stackPreempt, the sum
+// wraps around, and a large frame overflows the stack. So that value, and the heap, end this far below 4 GiB.
+const frameBytesMax = 64 << 20
+
 // stackWindowExtra widens the next window by the frame that did not fit into the last one.
 var stackWindowExtra uintptr
 
