@@ -7,7 +7,6 @@ It fails unless every package runs to its end and only the tests of conformance.
 
 import argparse
 import json
-import os
 import re
 import subprocess
 import sys
@@ -17,20 +16,12 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 BUILD = HERE.parents[2] / "cli/builder/src/go/adapter/build.sh"
-# These test the in-memory network that the adapter removes, and do not compile without it.
-REMOVED = ["net/net_fake_test.go", "net/file_wasip1_test.go"]
 TIMEOUT_SECONDS = 1800
 
 
-def run(*command: str | Path, stdin: str = "", env: dict[str, str] | None = None) -> str:
-    result = subprocess.run(command, input=stdin.encode(), stdout=subprocess.PIPE, check=True, timeout=TIMEOUT_SECONDS, env=env)
+def run(*command: str | Path, stdin: str = "") -> str:
+    result = subprocess.run(command, input=stdin.encode(), stdout=subprocess.PIPE, check=True, timeout=TIMEOUT_SECONDS)
     return result.stdout.decode(errors="replace").strip()
-
-
-def build(package: str, source: Path, wasm: Path) -> None:
-    overlay = wasm.with_suffix(".json")
-    overlay.write_text(json.dumps({"Replace": {str(source / name): "" for name in REMOVED}}))
-    run("sh", BUILD, "-test", "-o", wasm, package, env={**os.environ, "GOFLAGS": f"'-overlay={overlay}'"})
 
 
 def run_pod(name: str, package: str, source: Path) -> str:
@@ -64,7 +55,7 @@ def expected_failures(package: str) -> set[str]:
 def check(package: str, directory: Path, euston: str) -> bool:
     name, source = "go-" + package.replace("/", "-"), Path(run("go", "env", "GOROOT"), "src")
     wasm = directory / f"{name}.wasm"
-    build(package, source, wasm)
+    run("sh", BUILD, "-test", "-o", wasm, package)
     run(euston, "image", "push", wasm, f"{name}:latest")
     log = run_pod(name, package, source)
     wasm.with_suffix(".log").write_text(log)

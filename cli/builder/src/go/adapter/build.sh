@@ -17,7 +17,7 @@ esac
 
 # The project's settings must not apply to this step. An empty value would not override those of `go env -w`.
 root=$(go env GOROOT)
-work=$(mktemp -d "$adapter/.work.XXXXXX")
+work=$(mktemp -d "${GOTMPDIR:-${TMPDIR:-/tmp}}/euston-go.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 trap 'exit 1' INT TERM
 env GOROOT="$root" GOOS="$(go env GOHOSTOS)" GOARCH="$(go env GOHOSTARCH)" GOFLAGS='-buildvcs=false -trimpath' GOWORK=off \

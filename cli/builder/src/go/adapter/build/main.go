@@ -38,9 +38,6 @@ func run(o options, args []string) error {
 		return err
 	}
 	if o.vet {
-		if err := addDriver(tool, o.adapter); err != nil {
-			return err
-		}
 		_, err := tool.withOverlay("vet", args...)
 		return err
 	}

@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// Go's in-memory network, and the other stubs that _overlay/std or a file of enabledFiles replaces.
+// Go's in-memory network, and the other stubs that _overlay/std or a file of enabledFiles replaces, with their tests.
 var removedFiles = strings.Fields(`
 	net/fd_fake net/fd_wasip1 net/file_wasip1 net/interface_stub net/net_fake net/sock_stub net/sockopt_fake
 	net/tcpsockopt_stub net/http/transport_default_wasm crypto/x509/root_wasm time/zoneinfo_wasip1
-	os/executable_wasm os/pipe_wasm os/sys_bsd`)
+	os/executable_wasm os/pipe_wasm os/sys_bsd net/file_wasip1_test net/net_fake_test`)
 
 // Go's own code for other systems, which runs unchanged.
 var enabledFiles = strings.Fields(`

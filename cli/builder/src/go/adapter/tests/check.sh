@@ -18,5 +18,6 @@ go -C "$adapter" test -vet=off ./...
 go -C "$adapter/../template" vet .
 go -C tests/frameworks/go vet ./hello
 go -C "$fetched/module" vet ./front ./probe
+cd "$adapter"
 # Addresses from the host are integers, and some edits return before the original code.
-sh "$adapter/build.sh" -vet -- -unsafeptr=false -unreachable=false runtime syscall os os/signal net database/sql/...
+sh build.sh -vet -- -unsafeptr=false -unreachable=false runtime syscall os os/signal net ./sqlite ./_overlay/unix
