@@ -19,3 +19,4 @@ mod reload;
 mod servers;
 mod shop;
 mod sites;
+mod socket_server;

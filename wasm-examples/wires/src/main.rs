@@ -4,6 +4,8 @@
 //! - `wires deaf PORT`: accepts connections and reads nothing;
 //! - `wires udp PORT`: sends datagrams back in capitals;
 //! - `wires switch PORT`: agrees to every request for another protocol, and sends back in capitals what it is told then;
+//! - `wires web HOST`: responds to HTTP requests on `$PORT` with `$STATUS` and `$NAME`;
+//! - `wires get HOST:PORT`: prints the response to an HTTP request;
 //! - `wires tell HOST:PORT BYTES`: sends so many bytes, says that this was all, and prints the answer;
 //! - `wires push HOST:PORT`: writes without waiting until nothing more is taken, and prints how much was;
 //! - `wires ask HOST:PORT TEXT`: sends a datagram until an answer comes, and prints it;
@@ -11,11 +13,13 @@
 //! - `wires greedy`: takes ports until it is refused, and connects to itself as often as it may;
 //! - `wires name NAME`: prints the addresses of a name.
 
+mod web;
+
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
 use std::time::Duration;
 
-const USAGE: &str = "usage: wires count|deaf|udp|switch PORT, wires tell|push|ask|crowd HOST:PORT [..], wires greedy, wires name NAME";
+const USAGE: &str = "usage: wires count|deaf|udp|switch PORT, wires web HOST, wires get|tell|push|ask|crowd HOST:PORT [..], wires greedy, wires name NAME";
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -25,6 +29,8 @@ fn main() {
         ["deaf", port] => deaf(port),
         ["udp", port] => echo(port),
         ["switch", port] => switch(port),
+        ["web", host] => web::serve(host),
+        ["get", to] => web::get(to),
         ["tell", to, bytes] => tell(to, bytes),
         ["push", to] => push(to),
         ["ask", to, text] => ask(to, text),

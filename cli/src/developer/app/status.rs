@@ -83,17 +83,20 @@ impl Routes {
                 services.iter().any(|service| backend == name(service))
             })
         };
-        // `euston deploy` gives this probe to a command that listens on a socket.
-        let probe = &app.template()["spec"]["containers"][0]["readinessProbe"];
-        let is_tcp = app.is_deployed() && probe["tcpSocket"].is_object();
-        let scheme = if is_tcp { "tcp" } else { "http" };
-        let ports = services.iter().flat_map(|one| items(&one["spec"]["ports"]));
-        let ports = ports.filter_map(|port| port["nodePort"].as_u64());
+        let of_nodes = services.iter().flat_map(|service| {
+            let is_tcp = app.is_deployed() && url::carries_bytes(app.template(), service);
+            let scheme = if is_tcp { "tcp" } else { "http" };
+            let ports = items(&service["spec"]["ports"]).iter();
+            ports
+                .filter(move |port| !euston_release::is_alias(service, port))
+                .filter_map(|port| port["nodePort"].as_u64())
+                .map(move |port| format!("{scheme}://{}:{port}", self.host))
+        });
         let ingresses = self.ingresses.iter().filter(leads_here);
         let mut listed = std::collections::HashSet::new();
         (ingresses.flat_map(url::of_ingress))
             .filter(|url| listed.insert(url.clone()))
-            .chain(ports.map(|port| format!("{scheme}://{}:{port}", self.host)))
+            .chain(of_nodes)
             .collect()
     }
 

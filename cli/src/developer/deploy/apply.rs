@@ -16,10 +16,11 @@ use super::args::DeployArgs;
 use super::data::Migrations;
 use super::json::{number, text};
 use super::manifests::Release;
-use super::plan::{Plan, Workload};
+use super::plan::Plan;
 use super::target::Target;
 use super::variables::Setting;
-use super::{buckets, domains, events, exposure, gateway, migrate, removals, reset, url};
+use super::workload::Workload;
+use super::{buckets, domains, events, exposure, gateway, migrate, removals, reset, url, versions};
 use crate::developer::db::client::why_disabled;
 use crate::developer::image::Source;
 
@@ -100,6 +101,13 @@ pub(super) async fn run(
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<Applied> {
     let name = &plan.name;
+    if plan.workload.protocol().is_some()
+        && let Some(version) = versions::outdated(target).await?
+    {
+        bail!(
+            "Euston {version}, which part of the cluster runs, does not read the requests to a server's socket; upgrade every server and node, or use --protocol tcp"
+        );
+    }
     let existing = Existing::read(target, plan).await?;
     check_references(target, args, plan).await?;
     let current = current_replicas(&existing.deployment).filter(|_| plan.workload.kind() != "Job");

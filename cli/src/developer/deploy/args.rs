@@ -52,6 +52,9 @@ pub(crate) struct DeployArgs {
     /// TCP port that the guest listens on [default: 80 for HTTP handlers]
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     pub(super) port: Option<u16>,
+    /// What a server on its own socket speaks: http, grpc or tcp [default: tcp; in edition 2, http for Go and tokio]
+    #[arg(long)]
+    pub(super) protocol: Option<euston_project::Protocol>,
     /// Port of the URL, from 30000 to 32767 [default: allocated by the cluster]
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     pub(super) node_port: Option<u16>,

@@ -12,8 +12,9 @@ use euston_sandbox::{ImageInfo, inspect};
 
 use super::args::DeployArgs;
 use super::data::{Script, Work};
-use super::plan::{Guest, Inputs, Plan};
+use super::plan::{Inputs, Plan};
 use super::variables;
+use super::workload::Guest;
 use crate::common::output;
 use crate::developer::db::client::read_script;
 use crate::developer::db::migrations::Folder;

@@ -6,9 +6,6 @@ use super::args::DeployArgs;
 use super::plan::SINK;
 use super::variables;
 
-/// The node sets these, so a snapshot that has read them would be of no use.
-const POD_VARIABLES: [&str; 2] = ["HOSTNAME", "KUBERNETES_SERVICE_HOST"];
-
 /// `None` if there is nothing to run.
 pub(super) fn of(args: &DeployArgs) -> anyhow::Result<Option<Build>> {
     match &args.project {
@@ -26,6 +23,5 @@ fn variable_names(args: &DeployArgs) -> Vec<String> {
         .and_then(|one| one.file.events.as_ref());
     env.into_keys()
         .chain(events.map(|_| SINK.to_owned()))
-        .chain(POD_VARIABLES.map(str::to_owned))
         .collect()
 }

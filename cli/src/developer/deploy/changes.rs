@@ -57,8 +57,14 @@ impl Snapshot {
                 self.0.insert(path.clone(), stamp(&path));
                 continue;
             }
+            // `go mod vendor` rewrites this list of the directory's modules.
+            if path.ends_with("vendor") && path.join("modules.txt").is_file() {
+                pending.push(path.join("modules.txt"));
+                continue;
+            }
             let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
-            let paths = entries.filter(|entry| !is_ignored(&entry.file_name()));
+            let paths = entries
+                .filter(|entry| !is_ignored(&entry.file_name()) || is_package(&entry.path()));
             let paths = paths.map(|entry| entry.path());
             pending.extend(paths.filter(|path| !path.is_symlink() || path.is_file()));
         }
@@ -87,6 +93,21 @@ fn is_ignored(name: &OsStr) -> bool {
     name.starts_with('.')
         || OUTPUTS.contains(&&*name)
         || OUTPUT_ENDINGS.iter().any(|end| name.ends_with(end))
+}
+
+/// Whether a directory with the name of an output is a Go package or a Rust module.
+fn is_package(path: &Path) -> bool {
+    let has_code = |entries: std::fs::ReadDir| {
+        let mut paths = entries.flatten().map(|entry| entry.path());
+        paths.any(|path| {
+            path.extension()
+                .is_some_and(|end| end == "go" || end == "rs")
+        })
+    };
+    ["build", "dist", "target"]
+        .iter()
+        .any(|name| path.ends_with(name))
+        && path.read_dir().is_ok_and(has_code)
 }
 
 /// What to observe.
@@ -180,6 +201,9 @@ mod tests {
             "src/.b.swp",
             "venv/c.py",
             ".git/d",
+            "build/e.go",
+            "vendor/f/f.go",
+            "vendor/modules.txt",
         ] {
             fs::create_dir_all(dir.join(file).parent().unwrap()).unwrap();
             fs::write(dir.join(file), "1").unwrap();
@@ -192,7 +216,7 @@ mod tests {
             watched
         };
         for (patterns, expected) in [
-            ("", "a.py src/b.py"),
+            ("", "a.py build/e.go src/b.py vendor/modules.txt"),
             ("src venv", "src/b.py venv/c.py"),
             ("*/*.py", "src/b.py"),
             ("venv/*.py a.wasm", "a.wasm venv/c.py"),

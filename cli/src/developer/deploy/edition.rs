@@ -6,7 +6,8 @@ use euston_project::Events;
 
 use super::args::DeployArgs;
 use super::artifact::Artifact;
-use super::plan::{Plan, Workload};
+use super::plan::Plan;
+use super::workload::Workload;
 
 /// Loads the artifact, and completes `args`. Only the built guest shows which defaults apply.
 pub(super) async fn load(args: &mut DeployArgs) -> anyhow::Result<Artifact> {
@@ -26,7 +27,7 @@ pub(super) async fn load(args: &mut DeployArgs) -> anyhow::Result<Artifact> {
 /// Returns a warning if a default protection cannot apply.
 fn complete(file: &mut File, workload: Workload) -> Option<String> {
     let (defaults, is_http) = (file.defaults, matches!(workload, Workload::Http(_)));
-    file.base.rollout_check |= defaults.rollout_check && (is_http || workload == Workload::Worker);
+    file.base.rollout_check |= defaults.rollout_check && workload.can_be_checked();
     file.protect_event_paths |= defaults.protect_event_paths && is_http;
     file.gateway.https_only |= defaults.https_only;
     let has_paths = |all: &Events| !all.subscriptions.is_empty() || !all.schedules.is_empty();
@@ -58,6 +59,12 @@ mod tests {
             (Workload::Http(80), events, (true, true, false)),
             (Workload::Http(80), &accepted, (true, false, false)),
             (Workload::Worker, "", (true, false, false)),
+            (Workload::Daemon, "", (false, false, false)),
+            (
+                Workload::Server(80, euston_release::HttpProtocol::Http),
+                events,
+                (true, false, true),
+            ),
             (Workload::Job, "[events]", (false, false, false)),
             (Workload::Tcp(80), events, (false, false, true)),
             (Workload::Tcp(80), &accepted, (false, false, false)),

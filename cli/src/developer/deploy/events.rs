@@ -13,8 +13,9 @@ use serde_json::{Value, json};
 use super::args::DeployArgs;
 use super::event_warnings::{self, has};
 use super::json::{items, text};
-use super::plan::{Plan, Workload};
+use super::plan::Plan;
 use super::target::Target;
+use super::workload::Workload;
 
 const READY_WAIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);

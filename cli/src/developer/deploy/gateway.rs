@@ -80,6 +80,7 @@ pub(super) fn exposure(
     let (name, live) = (&plan.name, present.exposure());
     let mut wanted = Exposure {
         port: plan.workload.port(),
+        protocol: plan.workload.protocol(),
         domains: plan.domains.clone(),
         https,
         ..Exposure::default()

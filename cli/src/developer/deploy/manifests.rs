@@ -18,12 +18,15 @@ use euston_spin::{BucketScope, RUNTIME_CONFIG_PATH};
 use serde_json::{Value, json};
 
 use super::args::DeployArgs;
-use super::plan::{CONFIG_KEY, Plan, Workload};
+use super::plan::{CONFIG_KEY, Plan};
 use super::variables::Setting;
+use super::workload::Workload;
 use super::{buckets, events, gateway};
 
 const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
 const CONSUMER_GROUP: &str = "euston.dev/consumer-group";
+/// A command without a port is ready at once, so one that fails at its start would replace the previous release.
+const DAEMON_READY_SECONDS: u32 = 3;
 
 /// Everything that one write of the workload commits.
 pub(super) struct Release<'a> {
@@ -159,6 +162,9 @@ impl Release<'_> {
             let spec = json!({"replicas": replicas, "selector": {"matchLabels": selector}, "strategy": strategy, "template": template});
             self.object("apps/v1", "Deployment", &plan.name, "spec", &spec)
         };
+        if plan.workload == Workload::Daemon {
+            workload["spec"]["minReadySeconds"] = json!(DAEMON_READY_SECONDS);
+        }
         let idle = args
             .scale_to_zero
             .map(|idle| format!("{}s", idle.as_secs()));
@@ -226,7 +232,7 @@ fn pod_spec(plan: &Plan, args: &DeployArgs, file: &File) -> Value {
             container["resources"]["limits"][resource] = json!(limit);
         }
     }
-    if let Workload::Tcp(port) = plan.workload {
+    if let Some(port) = plan.workload.socket_port() {
         container["readinessProbe"] = json!({"tcpSocket": {"port": port}, "periodSeconds": 1});
     }
     let ports = plan

@@ -2,7 +2,7 @@
 //!
 //! - `settings` completes the flags from `euston.toml`, `build` runs the build, and `artifact` reads its result.
 //!   `edition` adds the defaults that suit the guest.
-//! - `plan` and `manifests` decide what to run, and `reset` how an existing workload changes. `events` has its Triggers and PingSources,
+//! - `workload`, `plan` and `manifests` decide what to run, and `reset` how an existing workload changes. `events` has its Triggers and PingSources,
 //!   and `gateway` its domains and protections. `exposure` validates the Service and the Ingress that follow from those.
 //! - `rollout` runs `apply` and `wait`, and then verifies the addresses with `url` and `domains`.
 
@@ -21,6 +21,7 @@ mod exposure;
 mod first_scope;
 mod gateway;
 pub(crate) mod json;
+mod listener;
 mod logs;
 mod manifests;
 mod migrate;
@@ -37,8 +38,10 @@ mod target;
 pub(crate) mod upload;
 pub(crate) mod url;
 mod variables;
+mod versions;
 mod wait;
 mod watch;
+mod workload;
 
 use anyhow::{bail, ensure};
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{anyhow, bail, ensure};
 use euston_api::keyvalue::DEFAULT_BUCKET;
-use euston_builder::project::{File, workload_name};
+use euston_builder::project::workload_name;
 use euston_events::BROKER_HOST;
 use euston_interfaces::{Provider, uses};
 use euston_project::Events;
@@ -19,49 +19,14 @@ use super::args::DeployArgs;
 use super::data::{Data, Script, Store};
 use super::event_warnings;
 use super::variables::{Environment, Setting};
+use super::workload::{Guest, Workload};
 
 /// The key of the runtime configuration in the Secret.
 pub(super) const CONFIG_KEY: &str = "runtime-config.toml";
 /// Knative's variable for the URL to which an application sends events.
 pub(super) const SINK: &str = "K_SINK";
-
-#[derive(Clone, Copy)]
-pub(super) enum Guest<'a> {
-    Spin(&'a App),
-    HttpHandler,
-    /// No guest: the node serves files.
-    Site,
-    MessageHandler,
-    Command,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Workload {
-    /// A Deployment with a Service.
-    Http(u16),
-    /// A Deployment with a Service, for a command that opens its own socket.
-    Tcp(u16),
-    /// A Deployment that only handles messages and cron events.
-    Worker,
-    /// A command that runs to completion.
-    Job,
-}
-
-impl Workload {
-    pub(super) fn port(self) -> Option<u16> {
-        match self {
-            Self::Http(port) | Self::Tcp(port) => Some(port),
-            Self::Worker | Self::Job => None,
-        }
-    }
-
-    pub(super) fn kind(self) -> &'static str {
-        match self {
-            Self::Job => "Job",
-            _ => "Deployment",
-        }
-    }
-}
+/// By convention, the port on which a server listens.
+const PORT: &str = "PORT";
 
 /// The contents of the files that the settings name.
 pub(super) struct Inputs {
@@ -116,7 +81,7 @@ impl Plan {
             image: format!("{repository}@{digest}"),
             repository,
             name,
-            workload: workload(args, guest)?,
+            workload: Workload::new(args, guest)?,
             env,
             config,
             domains: domains.cloned().collect(),
@@ -166,6 +131,7 @@ impl Plan {
                     .extend(event_warnings::of_subscription(one, limit));
             }
         }
+        plan.set_port_variable(args);
         plan = plan.in_namespace(args.namespace.as_deref().unwrap_or("default"));
         let mut stores = Vec::new();
         if let Guest::Spin(app) = guest {
@@ -205,6 +171,18 @@ impl Plan {
         plan.data = Data::new(args, &plan.name, &stores, scripts)?;
         plan.warnings.append(&mut plan.data.warnings);
         Ok(plan)
+    }
+
+    /// A command with only `--port` keeps the variables that it had in 0.3.0.
+    fn set_port_variable(&mut self, args: &DeployArgs) {
+        let file = args.project.as_ref().map(|one| &one.file);
+        if let Some(port) = self.workload.socket_port()
+            && (args.protocol.is_some() || file.is_some_and(|file| file.adapter.is_some()))
+            && file.is_none_or(|file| !file.image.env.contains_key(PORT))
+        {
+            let value = Setting::Plain(port.to_string());
+            self.env.entry(PORT.to_owned()).or_insert(value);
+        }
     }
 
     /// Sets the URL of the Broker.
@@ -291,67 +269,4 @@ fn database(config: &RuntimeConfig, label: &str) -> Store {
         label: label.to_owned(),
         path: config.database_path(label),
     }
-}
-
-fn workload(args: &DeployArgs, guest: Guest) -> anyhow::Result<Workload> {
-    let workload = match guest {
-        Guest::Spin(app) if !app.command.is_empty() => Workload::Job,
-        Guest::Spin(app) if !app.trigger_types().contains(&euston_spin::HTTP) => Workload::Worker,
-        Guest::Spin(_) | Guest::HttpHandler | Guest::Site => {
-            Workload::Http(args.port.unwrap_or(80))
-        }
-        Guest::MessageHandler => Workload::Worker,
-        Guest::Command => args.port.map_or(Workload::Job, Workload::Tcp),
-    };
-    ensure!(
-        workload.port().is_some() || args.port.or(args.node_port).is_none(),
-        "the guest has no port to expose; it must handle HTTP, or be a command with --port"
-    );
-    ensure!(
-        args.domain.is_empty() || workload.port().is_some(),
-        "a domain requires a guest that serves HTTP"
-    );
-    let no_file = File::default();
-    let file = args.project.as_ref().map_or(&no_file, |one| &one.file);
-    for (setting, is_set) in [
-        ("--sandbox-requests", args.sandbox_requests.is_some()),
-        // A server on a socket also gets connections that no node reads.
-        (
-            "protect-event-paths",
-            file.protect_event_paths && workload.port().is_some(),
-        ),
-    ] {
-        ensure!(
-            !is_set || matches!(workload, Workload::Http(_)),
-            "{setting} requires a guest that handles HTTP requests"
-        );
-    }
-    for (setting, is_set) in [
-        ("rollout-check", file.rollout_check),
-        ("limits.request-timeout", file.request_timeout.is_some()),
-        ("limits.requests-at-once", file.requests_at_once.is_some()),
-    ] {
-        ensure!(
-            !is_set || matches!(workload, Workload::Http(_) | Workload::Worker),
-            "{setting} requires a guest that handles HTTP requests, messages or cron events"
-        );
-    }
-    match (guest, file.subjects.is_empty()) {
-        (Guest::MessageHandler, true) => bail!(
-            "a message handler needs subjects; set `subscriptions` in [messaging] of euston.toml"
-        ),
-        (Guest::Spin(_) | Guest::Site | Guest::Command, false) => {
-            bail!("[messaging] requires a component that exports a wasmcloud:messaging handler")
-        }
-        _ => {}
-    }
-    let can_wake = match guest {
-        Guest::Spin(app) => !app.needs_pod(),
-        _ => matches!(workload, Workload::Http(_)) && file.subjects.is_empty(),
-    };
-    ensure!(
-        args.scale_to_zero.is_none() || can_wake,
-        "--scale-to-zero requires a guest that handles only HTTP requests and cron events"
-    );
-    Ok(workload)
 }

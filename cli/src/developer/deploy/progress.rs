@@ -50,6 +50,24 @@ pub(crate) fn release_status(deployment: &Value) -> Option<Status> {
     serde_json::from_str(deployment["metadata"]["annotations"][STATUS].as_str()?).ok()
 }
 
+/// The ReplicaSet of the current template, once the controller has seen that.
+pub(super) fn newest_set<'a>(deployment: &Value, sets: &'a [Value]) -> Option<&'a Value> {
+    let revision = |object: &Value| {
+        object["metadata"]["annotations"]["deployment.kubernetes.io/revision"].clone()
+    };
+    sets.iter()
+        .find(|set| is_owned_by(set, deployment) && revision(set) == revision(deployment))
+        .filter(|_| {
+            deployment["status"]["observedGeneration"] == deployment["metadata"]["generation"]
+        })
+}
+
+pub(super) fn is_active_in(pod: &Value, set: &Value) -> bool {
+    is_owned_by(pod, set)
+        && pod["metadata"]["deletionTimestamp"].is_null()
+        && pod["status"]["phase"] != "Failed"
+}
+
 /// A Deployment is done when its new pods are ready and are the only ready endpoints. `slices` is `None` without a Service.
 pub(crate) fn of_deployment(
     deployment: &Value,
@@ -64,24 +82,11 @@ pub(crate) fn of_deployment(
     if let Some(problem) = release.problem {
         return Progress::Blocked(problem);
     }
-    let revision = |object: &Value| {
-        object["metadata"]["annotations"]["deployment.kubernetes.io/revision"].clone()
-    };
     let status = &deployment["status"];
-    let newest = sets
-        .iter()
-        .find(|set| is_owned_by(set, deployment) && revision(set) == revision(deployment));
-    let Some(newest) =
-        newest.filter(|_| status["observedGeneration"] == deployment["metadata"]["generation"])
-    else {
+    let Some(newest) = newest_set(deployment, sets) else {
         return Progress::Pending("waiting for the Deployment controller".into());
     };
-    let is_active = |pod: &Value| {
-        pod["metadata"]["deletionTimestamp"].is_null() && pod["status"]["phase"] != "Failed"
-    };
-    let pods = pods
-        .iter()
-        .filter(|pod| is_owned_by(pod, newest) && is_active(pod));
+    let pods = pods.iter().filter(|pod| is_active_in(pod, newest));
     let (ready, unready): (Vec<_>, Vec<_>) =
         pods.partition(|pod| condition(pod, "Ready", "True").is_some());
     if let Some(checking) = check(deployment, canary::CHECKING) {

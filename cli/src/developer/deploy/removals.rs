@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use euston_release::{Objects, RELEASE, REQUEST};
+use euston_release::{HTTP_PORTS, Objects, RELEASE, REQUEST};
 use euston_spin::{ENV_LISTEN_ADDR, RUNTIME_CONFIG_PATH};
 use serde_json::Value;
 
@@ -66,7 +66,10 @@ pub(super) fn of_exposure(before: &Objects, after: &Objects) -> Vec<String> {
             .gateway
             .keys()
             .map(|key| format!("annotation {key}"));
-        BTreeSet::from_iter(hosts.chain(tls).chain(own))
+        let protocol = exposure
+            .protocol
+            .map(|_| format!("annotation {HTTP_PORTS}"));
+        BTreeSet::from_iter(hosts.chain(tls).chain(own).chain(protocol))
     };
     let mut removed = Vec::from_iter(&settings(before) - &settings(after));
     let closed = before.node_port().filter(|_| after.node_port().is_none());

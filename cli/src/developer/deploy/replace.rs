@@ -12,9 +12,9 @@ use super::apply;
 use super::args::DeployArgs;
 use super::artifact::Artifact;
 use super::json::{items, text};
-use super::plan::Workload;
 use super::target::Target;
 use super::wait::Rollout;
+use super::workload::Workload;
 
 /// Waits for the rollout, and returns warnings. `previous` is the Deployment, which `euston deploy` created.
 pub(super) async fn run(
@@ -60,6 +60,7 @@ pub(super) async fn run(
         image: plan.image.trim_start_matches(plan.repository.as_str()),
         template: &Value::Null,
         has_service: true,
+        expects_port_soon: false,
         previous,
     };
     rollout.wait(target, &ProgressBar::hidden()).await?;

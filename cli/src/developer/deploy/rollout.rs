@@ -10,9 +10,10 @@ use serde_json::Value;
 use super::args::DeployArgs;
 use super::data::Migrations;
 use super::json::{number, text};
-use super::plan::{Plan, Workload};
+use super::plan::Plan;
 use super::target::Target;
 use super::wait::Rollout;
+use super::workload::Workload;
 use super::{apply, domains, gateway, progress, removals, site, url};
 use crate::common::output::{self, Format};
 use crate::developer::image::Source;
@@ -35,6 +36,9 @@ pub(super) struct Deployed {
     /// Set if the rollout check waits for the first traffic.
     #[serde(rename = "rolloutCheck", skip_serializing_if = "Option::is_none")]
     rollout_check: Option<String>,
+    /// Whether it is a Job that can open sockets.
+    #[serde(skip)]
+    may_be_server: bool,
     pub(super) warnings: Vec<String>,
 }
 
@@ -65,6 +69,11 @@ impl Deployed {
         match &self.url {
             Some(url) => output::text(&format!("{url}\n"))?,
             None => eprintln!("It has no URL. Its output: euston app logs {name} -n {namespace}"),
+        }
+        if self.may_be_server {
+            eprintln!(
+                "hint: a Job runs once. Deploy a server with --port, and a command that must keep running with `worker = true` in euston.toml"
+            );
         }
         Ok(())
     }
@@ -102,6 +111,7 @@ pub(super) async fn run(
             template: &applied.written["spec"]["template"],
             has_service: plan.workload.port().is_some(),
             previous: &applied.previous,
+            expects_port_soon: plan.workload.protocol().is_some() && args.timeout.is_none(),
         };
         let change = &applied.exposure;
         let workload = rollout.wait(target, &spinner).await.inspect_err(|_| {
@@ -142,7 +152,7 @@ pub(super) async fn run(
         if is_new
             && args.node_port.is_none()
             && url::node_port(&service) != 0
-            && matches!(plan.workload, Workload::Http(_))
+            && plan.workload.has_requests()
         {
             service = url::avoid_conflict(target, service).await?;
         }
@@ -163,6 +173,12 @@ pub(super) async fn run(
             domains,
             removed: applied.removed,
             rollout_check: progress::awaited_check(&workload).map(str::to_owned),
+            may_be_server: plan.workload == Workload::Job
+                && source
+                    .info
+                    .iter()
+                    .flat_map(|info| &info.imports)
+                    .any(|name| name.starts_with("wasi:sockets/")),
             seconds: started.elapsed().as_secs_f64(),
             warnings: std::mem::take(&mut warnings),
         })

@@ -66,6 +66,7 @@ impl DeployArgs {
         self.scale_to_zero = self.scale_to_zero.or(file.scale_to_zero);
         self.sandbox_requests = self.sandbox_requests.or(file.sandbox_requests);
         self.port = self.port.or(file.port);
+        self.protocol = self.protocol.or(project.file.protocol);
         self.node_port = self.node_port.or(file.node_port);
         self.runtime_config_file = self.runtime_config_file.or(config);
         self.bucket_scope = self.bucket_scope.or(file.bucket_scope);

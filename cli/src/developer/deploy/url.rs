@@ -6,12 +6,14 @@ use std::ops::Range;
 
 use anyhow::{bail, ensure};
 use euston_builder::project;
+use euston_release::HttpProtocol;
 use serde_json::{Value, json};
 
 use super::json::{condition, items, number, text};
-use super::plan::{Plan, Workload};
+use super::plan::Plan;
 use super::probe::{self, Peer};
 use super::target::Target;
+use super::workload::Workload;
 use crate::developer::db::client::why_disabled;
 
 /// The node ports that are tried when the allocated one is in use, and how many.
@@ -69,6 +71,13 @@ impl Host {
 /// Zero if the Service has none.
 pub(super) fn node_port(service: &Value) -> i64 {
     number(&service["spec"]["ports"][0]["nodePort"])
+}
+
+/// Whether nodes pass on the connections to a deployed pod, or pod template, without reading them.
+pub(crate) fn carries_bytes(pod: &Value, service: &Value) -> bool {
+    // Only a command that listens on a socket gets this probe.
+    pod["spec"]["containers"][0]["readinessProbe"]["tcpSocket"].is_object()
+        && HttpProtocol::of(service).is_none()
 }
 
 /// Fails if something serves a port that no Service of the cluster has.
@@ -199,15 +208,13 @@ pub(crate) async fn confirmed_host(
     pods: &[Value],
     services: &[Value],
 ) -> Option<String> {
-    // A command that listens on a socket would get the probe itself.
-    let mut http = pods
-        .iter()
-        .filter(|pod| pod["spec"]["containers"][0]["readinessProbe"]["tcpSocket"].is_null());
-    let service = http.find_map(|pod| {
+    let service = pods.iter().find_map(|pod| {
         let name = pod["metadata"]["labels"][project::NAME_LABEL].as_str()?;
         services
             .iter()
             .find(|service| service["metadata"]["name"] == name && node_port(service) != 0)
+            // The guest would get the probe itself.
+            .filter(|service| !carries_bytes(pod, service))
     })?;
     let hosts = [vec![server.to_owned()], nodes_of(pods)].concat();
     first_serving(&hosts, service).await.map(str::to_owned)

@@ -1,5 +1,6 @@
 //! Waits for a rollout. Callers set the time limit.
 
+use std::collections::HashMap;
 use std::mem::discriminant;
 use std::time::{Duration, Instant};
 
@@ -10,12 +11,15 @@ use indicatif::ProgressBar;
 use serde_json::Value;
 
 use super::json::{items, text};
+use super::listener;
 use super::progress::{self, Progress};
 use super::reset::RESTARTS;
 use super::target::Target;
 
 /// How long a rollout may be blocked before it fails, and how long a Job is observed for early failure.
 const GRACE: Duration = Duration::from_secs(3);
+/// How long a running server may listen only on other ports than its own.
+const LISTEN_PATIENCE: Duration = Duration::from_secs(12);
 const POLL_MIN: Duration = Duration::from_millis(20);
 const POLL_MAX: Duration = Duration::from_millis(500);
 const RECONNECTS_MAX: usize = 10;
@@ -28,6 +32,8 @@ pub(super) struct Rollout<'a> {
     /// The pod template that was written, or null.
     pub(super) template: &'a Value,
     pub(super) has_service: bool,
+    /// Whether [`LISTEN_PATIENCE`] applies.
+    pub(super) expects_port_soon: bool,
     /// The Deployment before this rollout could be rejected, or null.
     pub(super) previous: &'a Value,
 }
@@ -41,6 +47,7 @@ impl Rollout<'_> {
     ) -> anyhow::Result<Value> {
         let (started, Self { kind, name, .. }) = (Instant::now(), self);
         let (mut stage, mut since) = (None, started);
+        let mut running_since = HashMap::new();
         loop {
             tokio::time::sleep((started.elapsed() / 40).clamp(POLL_MIN, POLL_MAX)).await;
             let poll = || async {
@@ -48,7 +55,17 @@ impl Rollout<'_> {
                 ensure!(!workload.is_null(), "{kind} {name} was deleted");
                 Ok((self.observe(target, &workload).await?, workload))
             };
-            let (progress, workload) = reconnecting(poll).await?;
+            let ((mut progress, pods), workload) = reconnecting(poll).await?;
+            let unready = pods
+                .iter()
+                .find_map(|pod| Some((pod, listener::awaited_port(pod)?)));
+            if let (Progress::Pending(_), Some((pod, port))) = (&progress, unready) {
+                let since = running_since.entry(text(&pod["metadata"]["uid"]).to_owned());
+                let is_overdue = since.or_insert_with(Instant::now).elapsed() >= LISTEN_PATIENCE;
+                // A role may lack events.
+                let events = target.events(pod).await.unwrap_or_default();
+                progress = listener::diagnose(port, &events, is_overdue && self.expects_port_soon);
+            }
             if stage != Some(discriminant(&progress)) {
                 (stage, since) = (Some(discriminant(&progress)), Instant::now());
             }
@@ -65,7 +82,12 @@ impl Rollout<'_> {
         }
     }
 
-    async fn observe(&self, target: &Target, workload: &Value) -> anyhow::Result<Progress> {
+    /// Also returns the pods of a Deployment's current template.
+    async fn observe(
+        &self,
+        target: &Target,
+        workload: &Value,
+    ) -> anyhow::Result<(Progress, Vec<Value>)> {
         let name = self.name;
         if let Some(why) = progress::rejection(workload, self.previous) {
             bail!("the rollout of {name} failed. {why}");
@@ -86,9 +108,9 @@ impl Rollout<'_> {
         let labels = labels.into_iter().flatten();
         let labels = labels.map(|(key, value)| format!("{key}={}", text(value)));
         let selector = Vec::from_iter(labels).join(",");
-        let pods = target.list("Pod", &selector).await?;
+        let mut pods = target.list("Pod", &selector).await?;
         if self.kind == "Job" {
-            return Ok(progress::of_job(workload, &pods));
+            return Ok((progress::of_job(workload, &pods), Vec::new()));
         }
         let sets = target.list("ReplicaSet", &selector).await?;
         let of_service = format!("{SERVICE_NAME}={name}");
@@ -97,7 +119,10 @@ impl Rollout<'_> {
             false => None,
         };
         let slices = slices.as_deref();
-        Ok(progress::of_deployment(workload, &sets, &pods, slices))
+        let state = progress::of_deployment(workload, &sets, &pods, slices);
+        let newest = progress::newest_set(workload, &sets);
+        pods.retain(|pod| newest.is_some_and(|set| progress::is_active_in(pod, set)));
+        Ok((state, pods))
     }
 }
 

@@ -13,6 +13,9 @@ pub(crate) enum ImageCommand {
         /// Image reference to push to
         #[arg(value_name = "NAME:TAG")]
         name: String,
+        /// First run the build of the project's euston.toml
+        #[arg(long)]
+        build: bool,
     },
     /// List the images, including untagged ones
     List,

@@ -9,6 +9,7 @@ use anyhow::{Context, bail, ensure};
 use euston_builder::adapter;
 use euston_builder::project::{FILE, INDEX_PAGE, Project};
 use euston_images::internal::{FileLayer, FileRoles, READ_ONLY_MAX, SITE_DIRECTORY, SiteSettings};
+use euston_project::ImageConfig;
 use euston_site::names::{is_rules, uncompressed};
 
 use super::rules::{RuleKinds, Rules};
@@ -30,6 +31,8 @@ pub(super) struct Files {
     site: Option<(PathBuf, Option<String>)>,
     /// Settings and secrets, which are left out of every directory.
     private: Vec<PathBuf>,
+    /// `[image]`, unless it is empty.
+    pub(super) config: Option<ImageConfig>,
 }
 
 /// The files, read.
@@ -52,6 +55,7 @@ impl Files {
         let migrations = file.migrations.iter().map(|(_, folder)| folder);
         let named = file.files.iter();
         Self {
+            config: Some(file.image.clone()).filter(|config| *config != ImageConfig::default()),
             built: file.adapter.map(|_| dir.clone()),
             named: Vec::from_iter(named.map(|(path, from)| (path.clone(), inside(from)))),
             site: (file.site.as_ref()).map(|site| (inside(&site.directory), site.fallback.clone())),
@@ -86,7 +90,10 @@ impl Files {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.built.is_none() && self.named.is_empty() && self.site.is_none()
+        self.built.is_none()
+            && self.named.is_empty()
+            && self.site.is_none()
+            && self.config.is_none()
     }
 
     pub(super) fn has_site(&self) -> bool {
@@ -100,6 +107,10 @@ impl Files {
             "[files] requires a guest that reads them; a site's files belong in its directory"
         );
         let (mut packed, mut lister) = (Packed::default(), Lister::default());
+        if let Some(config) = &self.config {
+            ensure!(has_program, "[image] requires a guest");
+            packed.roles.program = config.program_path();
+        }
         lister.private = self
             .private
             .iter()

@@ -14,7 +14,9 @@ mod tree;
 
 use std::path::Path;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
+use euston_builder::project::Project;
+use euston_builder::run::Build;
 use euston_images::{ImageClient, Listed, Pushed, Reference, names_server};
 use serde::Serialize;
 use serde_json::json;
@@ -23,6 +25,7 @@ use crate::common::destination::{self, Access};
 use crate::common::global::Global;
 use crate::common::output;
 use crate::common::output::Format;
+use crate::common::signals::Signals;
 pub(crate) use args::ImageCommand;
 pub(crate) use previous::Previous;
 pub(crate) use rules::RuleKinds;
@@ -53,8 +56,40 @@ pub(crate) async fn run(command: ImageCommand, global: &Global) -> anyhow::Resul
     };
     let (client, url) = destination::connect(global, access).await?;
     let images = ImageClient::new(client);
-    let done = execute(command, &images, &url, global.output).await;
-    done.map_err(|e| in_cluster(&e, &url))
+    let build = match &command {
+        ImageCommand::Push {
+            file,
+            name,
+            build: true,
+        } => Some(build_of(file, name)?),
+        _ => None,
+    };
+    let work = Box::pin(async {
+        if let Some(build) = &build {
+            build.run().await?;
+        }
+        let done = execute(command, &images, &url, global.output).await;
+        done.map_err(|e| in_cluster(&e, &url))
+    });
+    if build.is_none() {
+        return work.await;
+    }
+    // Dropping the build ends its processes.
+    let mut signals = Signals::new()?;
+    tokio::select! {
+        result = work => result,
+        () = signals.next() => bail!("interrupted"),
+    }
+}
+
+/// Checks the image's `name` first, because a build can take minutes.
+fn build_of(path: &Path, name: &str) -> anyhow::Result<Build> {
+    name.parse::<Reference>()?;
+    let build = Project::find(path)?.map(|project| Build::of(&project, Vec::new()));
+    build
+        .transpose()?
+        .flatten()
+        .context("--build requires an euston.toml with a build; `euston init` writes one")
 }
 
 /// An image name without its host, if that host is the cluster at `url`.
@@ -102,7 +137,7 @@ async fn execute(
     format: Format,
 ) -> anyhow::Result<()> {
     match command {
-        ImageCommand::Push { file, name } => {
+        ImageCommand::Push { file, name, .. } => {
             let report = check_and_push(images, &file, local_name(&name, url)).await?;
             let pushed = &report.pushed;
             match format {

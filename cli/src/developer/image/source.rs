@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{bail, ensure};
 use bytes::Bytes;
 use euston_builder::project::{self, FILE, INDEX_PAGE};
-use euston_images::Package;
+use euston_images::{Package, RunConfig};
 use euston_interfaces::Export;
+use euston_project::ImageConfig;
 use euston_sandbox::ImageInfo;
 use euston_spin::{MANIFEST_FILE, Project};
 
@@ -67,6 +68,10 @@ impl Source {
             Some(path) if files.is_empty() => return Self::load_guest(path).await,
             Some(path) => {
                 ensure!(
+                    !is_spin_project(path) || files.config.is_none(),
+                    "[image] does not apply to a Spin application"
+                );
+                ensure!(
                     !is_spin_project(path),
                     "[files] and [static] do not apply to a Spin application; use `files` in {MANIFEST_FILE}"
                 );
@@ -90,14 +95,19 @@ impl Source {
         );
         let packed = files.pack(program.is_some())?;
         verdict.warnings.extend(packed.warnings);
+        let is_only_site = program.is_none();
+        let mut package = Package::with_files(program, packed.layers, &packed.roles)?;
+        if let Some(config) = &files.config {
+            package = package.with_run_config(&run_config(config));
+        }
         Ok(Self {
             project: None,
             info,
-            is_only_site: program.is_none(),
+            is_only_site,
             inputs: packed.inputs,
             site_files: packed.site_files,
             site_rules: packed.site_rules,
-            package: Package::with_files(program, packed.layers, &packed.roles)?,
+            package,
             spin: None,
             verdict,
         })
@@ -199,6 +209,20 @@ impl Source {
     pub(crate) fn package(&self) -> &Package {
         &self.package
     }
+}
+
+fn run_config(image: &ImageConfig) -> RunConfig {
+    let mut config = RunConfig::default();
+    config.entrypoint.clone_from(&image.entrypoint);
+    config.cmd.clone_from(&image.cmd);
+    config.env.extend(
+        image
+            .env
+            .iter()
+            .map(|(name, value)| format!("{name}={value}")),
+    );
+    config.working_dir = image.working_dir.clone().unwrap_or_default();
+    config
 }
 
 pub(super) fn is_spin_project(path: &Path) -> bool {

@@ -1,0 +1,42 @@
+//! Finds the members of a cluster that run a release before 0.4.0.
+
+use super::json::text;
+use super::target::Target;
+
+const SINCE: (u32, u32) = (0, 4);
+
+/// The version of one such member. Without the right to list nodes, only that of the server is known.
+pub(super) async fn outdated(target: &Target) -> anyhow::Result<Option<String>> {
+    let nodes = target.list_optional("Node").await?;
+    let server = target.client.apiserver_version().await?.git_version;
+    let versions = nodes
+        .iter()
+        .map(|node| text(&node["status"]["nodeInfo"]["kubeletVersion"]));
+    Ok(versions
+        .chain([&*server])
+        .find_map(earlier)
+        .map(str::to_owned))
+}
+
+/// Euston's part of a Kubernetes version, if it precedes [`SINCE`].
+fn earlier(version: &str) -> Option<&str> {
+    let (_, own) = version.split_once("+euston-")?;
+    let mut numbers = own.split('.').map_while(|number| number.parse().ok());
+    ((numbers.next()?, numbers.next()?) < SINCE).then_some(own)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_compared_by_number() {
+        let versions = [
+            "v1.34.0+euston-0.3.0",
+            "v1.34.0+euston-0.4.0",
+            "v1.34.0+euston-0.10.0",
+            "v1.34.0",
+        ];
+        assert_eq!(versions.map(earlier), [Some("0.3.0"), None, None, None]);
+    }
+}
