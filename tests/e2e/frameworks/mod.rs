@@ -1,5 +1,6 @@
-//! The templates of Python and TypeScript, and the applications in tests/frameworks, are built by their adapters and deployed.
+//! The templates of Go, Python and TypeScript, and the applications in tests/frameworks, are built by their adapters and deployed.
 
+mod go;
 mod python;
 mod server_code;
 mod settings;

@@ -20,7 +20,7 @@ import (
 	"unsafe"
 )
 
-//go:embed pages
+//go:embed pages/*.html
 var pages embed.FS
 
 var garbage []byte
