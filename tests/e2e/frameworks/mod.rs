@@ -4,6 +4,7 @@ mod go;
 mod python;
 mod server_code;
 mod settings;
+mod tokio_service;
 mod typescript;
 
 use std::fs;

@@ -41,14 +41,14 @@ fn run_deploy(cluster: &Cluster, args: &[&str]) -> std::process::Output {
     output
 }
 
-async fn create(client: &kube::Client, path: &str, manifest: impl ToString) {
+pub(crate) async fn create(client: &kube::Client, path: &str, manifest: impl ToString) {
     let request = http::Request::post(path).header("content-type", "application/yaml");
     let request = request.body(manifest.to_string().into_bytes()).unwrap();
     client.request::<Value>(request).await.unwrap();
 }
 
 /// Gives a server on loopback a Service.
-async fn expose(client: &kube::Client, name: &str, port: u16, server: &Server) {
+pub(crate) async fn expose(client: &kube::Client, name: &str, port: u16, server: &Server) {
     let slice = json!({
         "metadata": { "name": name, "labels": { "kubernetes.io/service-name": name } },
         "addressType": "IPv4",

@@ -10,7 +10,7 @@ out=$(CDPATH='' cd -- "$1" && pwd)
 variables=("EUSTON_CACHE=$out/cache" "CARGO_TARGET_DIR=$out/target" CARGO_PROFILE_RELEASE_OPT_LEVEL=0)
 export "${variables[@]}" CARGO_TERM_QUIET=true
 unset RUSTC_WORKSPACE_WRAPPER
-rm -f "$out/env" "$out"/*.wasm
+rm -f "$out/env" "$out"/probe*.wasm
 rustc --edition 2021 -o "$out/build" "$here/../../../cli/builder/src/tokio/adapter/build/main.rs"
 
 enter_copy() {

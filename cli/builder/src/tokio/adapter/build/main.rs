@@ -1,4 +1,4 @@
-//! Builds a binary that uses tokio as `.euston/build/app.wasm`. See the README of `cli/builder`.
+//! Builds a binary that uses tokio as `.euston/build/app.wasm`.
 //!
 //! ```sh
 //! rustc --edition 2021 -o /tmp/build main.rs && EUSTON_CACHE=/tmp/cache /tmp/build [DIRECTORY/]BINARY
