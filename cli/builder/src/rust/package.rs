@@ -36,14 +36,31 @@ impl<'a> Package<'a> {
         self.manifest.get("package")?.get(key)?.as_str()
     }
 
-    pub(crate) fn dependencies(&self) -> impl Iterator<Item = (&String, &Value)> {
+    pub(crate) fn dependencies(&self) -> impl Iterator<Item = &String> {
         let table = self.manifest.get("dependencies").and_then(Value::as_table);
-        table.into_iter().flatten()
+        table.into_iter().flat_map(Table::keys)
     }
 
     pub(crate) fn depends_on(&self, names: &[&str]) -> bool {
         self.dependencies()
-            .any(|(name, _)| names.contains(&name.as_str()))
+            .any(|name| names.contains(&name.as_str()))
+    }
+
+    /// The features of a dependency that it or a workspace among `all` enables.
+    pub(crate) fn features_of(
+        &'a self,
+        name: &str,
+        all: &'a [Self],
+    ) -> impl Iterator<Item = &'a str> {
+        let workspaces = all.iter().filter_map(|one| one.manifest.get("workspace"));
+        let lists = workspaces.chain([&self.manifest]).filter_map(move |table| {
+            table
+                .get("dependencies")?
+                .get(name)?
+                .get("features")?
+                .as_array()
+        });
+        lists.flatten().filter_map(Value::as_str)
     }
 
     /// Its binaries, if they run on tokio and are not written for WebAssembly.

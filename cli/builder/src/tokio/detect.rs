@@ -1,7 +1,6 @@
 //! Finds a program on tokio, and what in it cannot work.
 
 use euston_project::{Adapter, Protocol};
-use toml::Value;
 
 use super::listener;
 use crate::docker;
@@ -82,6 +81,10 @@ const CODE: &[Limit] = &[
         &["catch_unwind", "CatchPanic", ".is_panic("],
         "a panic cannot be caught, and ends the container",
     ),
+    (
+        &["target_os = \"linux\""],
+        "the target is not Linux, so this condition is false",
+    ),
 ];
 const TLS_SERVERS: &[&str] = &["bind_rustls", "TlsAcceptor", "ServerTlsConfig"];
 
@@ -116,6 +119,13 @@ pub(super) fn find(tree: &Tree) -> Option<Handler> {
     });
     let (program, others) = programs.split_first()?;
     let (protocol, mut warnings) = (program.protocol(), program.warnings());
+    let selects_features = |word: &&String| word.starts_with("--") && word.contains("-features");
+    if let Some(flag) = docker_words.iter().find(selects_features) {
+        warnings.push(format!(
+            "Dockerfile: the build does not pass {flag}; set `default` under [features] in {}",
+            program.package.path
+        ));
+    }
     if !others.is_empty() {
         let others = Vec::from_iter(others.iter().take(10).map(Program::entry)).join(", ");
         warnings.push(format!(
@@ -162,9 +172,8 @@ impl<'a> Program<'a> {
             let is_shared =
                 |path| is_within(path, &source) && !is_within(path, &bin) && path != main;
             sources.extend(files.iter().filter(|(path, _)| is_shared(path)).copied());
-            for (name, value) in package.dependencies() {
-                let features = value.get("features").and_then(Value::as_array);
-                let features = features.into_iter().flatten().filter_map(Value::as_str);
+            for name in package.dependencies() {
+                let features = package.features_of(name, all);
                 dependencies.extend(features.map(|feature| format!("{name}/{feature}")));
                 dependencies.push(name.clone());
             }

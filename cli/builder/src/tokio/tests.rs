@@ -128,6 +128,27 @@ fn only_what_cannot_work_has_a_warning() {
     );
 }
 
+#[test]
+fn features_of_the_workspace_and_the_dockerfile_have_warnings() {
+    let found = detect::find(&tree(&[
+        (
+            "Cargo.toml",
+            "workspace.dependencies.reqwest.features = ['blocking']",
+        ),
+        ("Dockerfile", "FROM rust\nRUN cargo build --features=s3"),
+        (
+            "a/Cargo.toml",
+            &format!("{MANIFEST}reqwest.workspace = true"),
+        ),
+        ("a/src/main.rs", ""),
+    ]));
+    let text = found.unwrap().warnings.concat();
+    assert!(
+        text.contains("reqwest/blocking") && text.contains("--features=s3"),
+        "{text}"
+    );
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(64), ..ProptestConfig::default() })]
 

@@ -15,7 +15,11 @@ use crate::system;
 
 /// Set when this program runs as the wrapper: to the user's own wrapper, or empty.
 pub const VARIABLE: &str = "EUSTON_INNER_WRAPPER";
-const AS_UNIX: [&str; 2] = ["--cfg=unix", "-Aexplicit_builtin_cfgs_in_flags"];
+const AS_UNIX: [&str; 3] = [
+    "--cfg=unix",
+    r#"--cfg=target_family="unix""#,
+    "-Aexplicit_builtin_cfgs_in_flags",
+];
 
 pub fn configure(cargo: &mut Command) -> Result<()> {
     let program = env::current_exe().map_err(Error::at(Path::new("the build program")))?;

@@ -52,7 +52,7 @@ async fn wait(form: &str) -> Outcome<&'static str> {
                 _ = async { tokio::join!(first.recv(), second.recv()) } => Ok("SIGTERM"),
             }
         }
-        #[cfg(unix)]
+        #[cfg(all(unix, target_family = "unix"))]
         "unix-only" => Ok(signal(SignalKind::terminate())?
             .recv()
             .await
