@@ -50,6 +50,7 @@ pages! {
     spin: "guides/spin",
     spinkube: "guides/spinkube",
     static_sites: "guides/static",
+    tokio_service: "guides/tokio",
     typescript: "guides/typescript",
     undo: "guides/undo",
     volumes: "guides/volumes",

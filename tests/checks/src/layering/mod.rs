@@ -71,7 +71,8 @@ fn sources(folder: &Path) -> Vec<(PathBuf, String)> {
         for entry in std::fs::read_dir(&folder).unwrap() {
             let path = entry.unwrap().path();
             // A nested crate is checked separately.
-            if path.is_dir() && !path.join("Cargo.toml").exists() {
+            let is_crate = path.join("Cargo.toml").exists() || path.ends_with("tokio/adapter");
+            if path.is_dir() && !is_crate {
                 folders.push(path);
             } else if path.extension().is_some_and(|e| e == "rs") {
                 let text = std::fs::read_to_string(&path).unwrap();

@@ -155,6 +155,30 @@ fn the_builder_imports_only_lower_layers() {
 }
 
 #[test]
+fn the_tokio_adapter_imports_only_lower_layers() {
+    check(
+        "cli/builder/src/tokio/adapter/build",
+        &[
+            &["c_compiler", "resolve", "wrapper"],
+            &["copies", "workspace"],
+            &["cargo", "plan"],
+            &["crates", "system"],
+            &["error"],
+            &["edit", "json", "version"],
+        ],
+    );
+    check(
+        "cli/builder/src/tokio/adapter/runtime",
+        &[
+            &["process", "selector", "socket_calls", "socket_io"],
+            &["lookup", "signals", "watch"],
+            &["libc", "sockets"],
+            &["host"],
+        ],
+    );
+}
+
+#[test]
 fn the_control_plane_imports_only_lower_layers() {
     check(
         "control/plane/src",

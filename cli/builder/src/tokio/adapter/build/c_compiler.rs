@@ -45,7 +45,8 @@ pub fn configure(cargo: &mut Command, packages: &BTreeSet<Package>) -> Result<()
     };
     let own = env::var("CFLAGS_wasm32_wasip2").unwrap_or_default();
     cargo.env("CC_wasm32_wasip2", compiler);
-    cargo.env("CFLAGS_wasm32_wasip2", format!("{flags} {own}"));
+    // aws-lc passes -pthread, with which clang 14 crashes.
+    cargo.env("CFLAGS_wasm32_wasip2", format!("{flags} -no-pthread {own}"));
     let archiver = compiler.with_file_name("llvm-ar");
     if archiver.is_absolute() && archiver.exists() && env::var_os("AR_wasm32_wasip2").is_none() {
         cargo.env("AR_wasm32_wasip2", archiver);
