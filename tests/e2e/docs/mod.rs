@@ -30,6 +30,7 @@ pages! {
     data: "guides/data",
     databases: "guides/databases",
     deploy: "guides/deploy",
+    docker: "guides/docker",
     events: "guides/events",
     gateway: "guides/gateway",
     go: "guides/go",
