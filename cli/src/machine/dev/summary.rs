@@ -19,7 +19,7 @@ use super::rollout::{RolledOut, State};
 const FIRST_APPLICATION: &str = "
 Next, run the export line in another terminal, and then
 
-  euston new greeter --template rust   # or typescript, python
+  euston new greeter --template rust   # or go, typescript, python
   cd greeter && euston deploy
 ";
 

@@ -56,7 +56,7 @@ impl Dockerfile {
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         let parsed = parse_dockerfile::parse(&text).map_err(|error| Invalid {
             line: error.line().max(1),
-            message: "the syntax is invalid".to_owned(),
+            message: "it cannot be parsed".to_owned(),
         })?;
         if text.len() > BYTES_MAX || parsed.stages().len() > STAGES_MAX {
             let message = format!("it has over {BYTES_MAX} bytes or {STAGES_MAX} stages");
