@@ -1,7 +1,7 @@
 //! The templates of Go, Python and TypeScript, and the applications in tests/frameworks, are built by their adapters and deployed.
 
-mod go;
 mod chain;
+mod go;
 mod python;
 mod server_code;
 mod settings;
