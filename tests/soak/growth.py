@@ -25,8 +25,8 @@ FILLING_SECONDS = 70 * 60
 SAMPLE_EVERY, NEW_PROGRAM_EVERY, NEW_NAME_EVERY = 20, 10, 50
 # The growth from the first to the second half of the judged time that counts as noise.
 NOISE = {"memory": 4.0, "disk": 8.0, "descriptors": 8.0}
-# The store's log grows until the next snapshot, which takes longer than the judged time. It has a limit instead.
-LOG_MIB_MAX = 192
+# These fill for longer than the run, and have limits in MiB instead: the log until a snapshot, and the cache of compiled code.
+LIMITED = {"store/log": 192, "shared-code": 4096}
 
 # By machine and resource; sizes are in MiB.
 Sample = dict[tuple[str, str], float]
@@ -47,24 +47,28 @@ def start(binary: Path, directory: Path, name: str) -> int:
     return pid
 
 
+def disk_use(directory: Path) -> float:
+    blocks = 0
+    for parent, directories, files in os.walk(directory):
+        for entry in directories + files:
+            with suppress(FileNotFoundError):
+                blocks += Path(parent, entry).lstat().st_blocks
+    return blocks / 2048
+
+
 def measure(directory: Path, name: str, pid: int) -> Sample:
     """Adds up the machine's main process and its node's."""
     nodes = subprocess.run(["pgrep", "--parent", str(pid), "--exact", "euston-node"], capture_output=True, text=True, check=False)
     processes = [Path("/proc", one) for one in [str(pid), *nodes.stdout.split()]]
     memory = sum(int((one / "status").read_text().split("RssAnon:")[1].split()[0]) for one in processes)
-    blocks = 0
-    for parent, directories, files in os.walk(directory / name):
-        for entry in directories + files:
-            with suppress(FileNotFoundError):
-                blocks += Path(parent, entry).lstat().st_blocks
-    log = 0
-    for file in (directory / name / "store/log").glob("*"):
-        with suppress(FileNotFoundError):
-            log += file.stat().st_blocks
-    if log / 2048 > LOG_MIB_MAX:
-        raise Failure(f"the store's log of {name} has {log // 2048} MiB")
+    disk = disk_use(directory / name)
+    for part, limit in LIMITED.items():
+        size = disk_use(directory / name / part)
+        if size > limit:
+            raise Failure(f"{part} of {name} has {size:.0f} MiB")
+        disk -= size
     descriptors = sum(len(os.listdir(one / "fd")) for one in processes)
-    return {(name, "memory"): memory / 1024, (name, "disk"): (blocks - log) / 2048, (name, "descriptors"): descriptors}
+    return {(name, "memory"): memory / 1024, (name, "disk"): disk, (name, "descriptors"): descriptors}
 
 
 def growing(samples: list[Sample]) -> list[str]:
@@ -110,7 +114,7 @@ def check(binary: Path, directory: Path, deployments: int, minutes: float) -> No
     results: Counter[str] = Counter()
     judged: list[Sample] = []
     began = time.monotonic()
-    print(f"deployments, minutes, and for each of {', '.join(MACHINES)}: anonymous memory and disk without the store's log in MiB, descriptors")
+    print(f"deployments, minutes, and for each of {', '.join(MACHINES)}: anonymous memory and disk without log and code in MiB, descriptors")
     for number in range(1, deployments + 1):
         time.sleep(max(0, began + number * minutes * 60 / deployments - time.monotonic()))
         deploy(binary, directory, number)
