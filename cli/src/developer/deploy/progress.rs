@@ -86,9 +86,9 @@ pub(crate) fn of_deployment(
     let Some(newest) = newest_set(deployment, sets) else {
         return Progress::Pending("waiting for the Deployment controller".into());
     };
-    let pods = pods.iter().filter(|pod| is_active_in(pod, newest));
+    let active = pods.iter().filter(|pod| is_active_in(pod, newest));
     let (ready, unready): (Vec<_>, Vec<_>) =
-        pods.partition(|pod| condition(pod, "Ready", "True").is_some());
+        active.partition(|pod| condition(pod, "Ready", "True").is_some());
     if let Some(checking) = check(deployment, canary::CHECKING) {
         let problem = unready.into_iter().find_map(pod_problem);
         let problem = problem.or(creation_problem(newest));
@@ -105,6 +105,15 @@ pub(crate) fn of_deployment(
     }
     let is_switched = |slices: &[Value]| {
         let endpoints = slices.iter().flat_map(|slice| items(&slice["endpoints"]));
+        // Without a ready pod, requests go to those that terminate.
+        let is_old = |endpoint: &Value| {
+            let mut old = pods.iter().filter(|pod| !is_owned_by(pod, newest));
+            endpoint["conditions"]["serving"] == true
+                && old.any(|pod| pod["metadata"]["name"] == endpoint["targetRef"]["name"])
+        };
+        if ready.is_empty() && endpoints.clone().any(is_old) {
+            return false;
+        }
         let serving: Vec<_> = endpoints
             .filter(|endpoint| endpoint["conditions"]["ready"] == true)
             .collect();
@@ -187,4 +196,28 @@ pub(crate) fn pod_problem(pod: &Value) -> Option<Progress> {
     }
     let cause = condition(pod, "PodScheduled", "False").or(condition(pod, DISCONNECTED, "True"));
     cause.map(|state| Progress::Blocked(describe(state, "")))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_rollout_at_zero_replicas_waits_for_old_pods_that_still_serve() {
+        let owned = |name, owner| json!({"metadata": {"name": name, "uid": name, "ownerReferences": [{"uid": owner}]}});
+        let (deployment, sets) = (owned("web", ""), [owned("new", "web")]);
+        for (set, serving, is_done) in [
+            ("old", true, false),
+            ("old", false, true),
+            ("new", true, true),
+        ] {
+            let endpoint =
+                json!({"conditions": {"serving": serving}, "targetRef": {"name": "pod"}});
+            let slices = [json!({"endpoints": [endpoint]})];
+            let found = of_deployment(&deployment, &sets, &[owned("pod", set)], Some(&slices));
+            assert_eq!(found == Progress::Done, is_done, "{set} {serving}");
+        }
+    }
 }
