@@ -107,10 +107,10 @@ impl Files {
             "[files] requires a guest that reads them; a site's files belong in its directory"
         );
         let (mut packed, mut lister) = (Packed::default(), Lister::default());
-        if let Some(config) = &self.config {
-            ensure!(has_program, "[image] requires a guest");
-            packed.roles.program = config.program_path();
-        }
+        ensure!(
+            has_program || self.config.is_none(),
+            "[image] requires a guest"
+        );
         lister.private = self
             .private
             .iter()

@@ -96,7 +96,8 @@ impl Source {
         let packed = files.pack(program.is_some())?;
         verdict.warnings.extend(packed.warnings);
         let is_only_site = program.is_none();
-        let mut package = Package::with_files(program, packed.layers, &packed.roles)?;
+        let path = files.config.as_ref().and_then(ImageConfig::program_path);
+        let mut package = Package::with_named_program(program, path, packed.layers, &packed.roles)?;
         if let Some(config) = &files.config {
             package = package.with_run_config(&run_config(config));
         }

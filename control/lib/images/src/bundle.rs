@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::{RunConfig, SearchPath};
 use crate::layout::LayoutError;
-use crate::roles::{FileRoles, RESERVED_DIRECTORY};
+use crate::roles::{FileRoles, RESERVED_DIRECTORY, RolesFile};
 use crate::rootfs::WASM_MAGIC;
 use crate::spin::SpinBundle;
 
@@ -60,6 +60,8 @@ pub struct Bundle {
     metadata: Metadata,
     spin: Option<SpinBundle>,
     roles: FileRoles,
+    /// See [`RolesFile::program`].
+    program_name: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -164,8 +166,10 @@ impl Bundle {
         let dir = dir.canonicalize()?;
         let spin = Some(dir.join(SPIN)).filter(|dir| dir.exists());
         let spin = spin.map(SpinBundle::open).transpose()?;
+        let RolesFile { roles, program } = RolesFile::read(&dir.join(ROOT))?;
         Ok(Self {
-            roles: FileRoles::read(&dir.join(ROOT))?,
+            roles,
+            program_name: program,
             dir,
             metadata,
             spin,
@@ -219,7 +223,7 @@ impl Bundle {
     pub fn programs(&self) -> Vec<String> {
         self.program_files()
             .map(|path| format!("/{}", path.display()))
-            .chain(self.roles.program.clone())
+            .chain(self.program_name.clone())
             .collect()
     }
 
@@ -242,7 +246,7 @@ impl Bundle {
         if let Some(file) = find_file(&self.dir.join(ROOT), command, search) {
             return runnable(file, command).map(Some);
         }
-        if let Some(own) = &self.roles.program
+        if let Some(own) = &self.program_name
             && Path::new(own).file_name() != Path::new(command).file_name()
         {
             return Err(self.not_found(command));
@@ -307,7 +311,7 @@ impl Bundle {
         let first = argv.first().map_or("", String::as_str);
         let program = match self.find(first, search) {
             Ok(Some(program)) => return Ok((program, argv)),
-            Ok(None) if self.roles.program.is_some() => return Ok((self.default_program()?, argv)),
+            Ok(None) if self.program_name.is_some() => return Ok((self.default_program()?, argv)),
             Err(error) if !command.is_empty() || matches!(error, ProgramError::Function(_)) => {
                 return Err(error);
             }
@@ -369,7 +373,7 @@ mod tests {
     #[test]
     fn a_named_wasm_layer_is_started_only_by_its_name() {
         let (_dir, mut bundle) = bundle("../program.wasm", &json!({"Cmd": ["./shop", "x"]}));
-        bundle.roles.program = Some("/app/shop".to_owned());
+        bundle.program_name = Some("/app/shop".to_owned());
         let search = bundle.config().search_path(None, None);
         for (args, expect) in [
             ("", "./shop x"),

@@ -10,7 +10,7 @@ use flate2::write::GzEncoder;
 use tar::{EntryType, Header};
 
 use crate::layout::{Layer, TAR_LAYER};
-use crate::roles::{self, FileRoles};
+use crate::roles::{self, RolesFile};
 use crate::{Algorithm, Digest, Hasher};
 
 /// A compressed tar archive that is being written. Its digest depends only on what was added.
@@ -66,7 +66,7 @@ impl FileLayer {
         self.archive.append_data(&mut header, path, content)
     }
 
-    pub(crate) fn of_roles(roles: &FileRoles) -> io::Result<Self> {
+    pub(crate) fn of_roles(roles: &RolesFile) -> io::Result<Self> {
         let mut layer = Self::new(false);
         layer.add_content(Path::new(roles::FILE), &serde_json::to_vec(roles)?)?;
         Ok(layer)

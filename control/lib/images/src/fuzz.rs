@@ -7,7 +7,7 @@ use std::path::{Component, Path};
 use fuzz_support::Target;
 
 use crate::layout::{ImageConfig, Manifest};
-use crate::roles::FileRoles;
+use crate::roles::RolesFile;
 use crate::rootfs::tree::{Node, Tree};
 use crate::rootfs::{archive, copy};
 use crate::{Contents, ImageRequirements, world};
@@ -25,7 +25,7 @@ pub const TARGETS: &[Target] = &[
 /// # Panics
 /// Where it is not so.
 pub fn image_manifest(data: &[u8]) {
-    if let Ok(roles) = FileRoles::parse(data) {
+    if let Ok(RolesFile { roles, .. }) = RolesFile::parse(data) {
         let is_below_root = |path: &String| {
             let mut names = Path::new(path).components().skip(1).peekable();
             names.peek().is_some() && names.all(|name| matches!(name, Component::Normal(_)))

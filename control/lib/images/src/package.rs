@@ -11,7 +11,7 @@ use crate::config::RunConfig;
 use crate::contents::{Contents, Kind, NotWasm};
 use crate::file_layer::FileLayer;
 use crate::layout::{AUTO_PRUNE, CREATED, IMAGE_CONFIG, Layer, MANIFEST, WASM_CONFIG, WASM_LAYER};
-use crate::roles::FileRoles;
+use crate::roles::{FileRoles, RolesFile};
 use crate::{Digest, spin};
 
 /// An image in memory. Unless it is [dated](Self::dated), its digest depends only on its content.
@@ -92,6 +92,24 @@ impl Package {
         files: Vec<FileLayer>,
         roles: &FileRoles,
     ) -> std::io::Result<Self> {
+        Self::with_named_program(program, None, files, roles)
+    }
+
+    /// The same, with the `path` by which command lines name the program.
+    ///
+    /// # Errors
+    /// As [`Self::with_files`].
+    #[doc(hidden)]
+    pub fn with_named_program(
+        program: Option<Self>,
+        path: Option<String>,
+        files: Vec<FileLayer>,
+        roles: &FileRoles,
+    ) -> std::io::Result<Self> {
+        let roles = &RolesFile {
+            roles: roles.clone(),
+            program: path,
+        };
         let mut layers = program.map_or_else(Vec::new, |program| program.layers);
         let mut diff_ids = Vec::from_iter(layers.iter().map(|layer| layer.descriptor.digest));
         for archive in files.into_iter().chain([FileLayer::of_roles(roles)?]) {

@@ -16,7 +16,17 @@ pub(crate) const FILE: &str = ".euston/image.json";
 pub const READ_ONLY_MAX: usize = 32;
 const FILE_BYTES_MAX: u64 = 128 << 10;
 
-/// The content of the file.
+/// The content of the file. [`FileRoles`] cannot grow.
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct RolesFile {
+    #[serde(flatten)]
+    pub(crate) roles: FileRoles,
+    /// The path by which command lines name the Wasm layer. It is not a file, because each container would get a copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) program: Option<String>,
+}
+
+/// The roles of the directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct FileRoles {
@@ -26,9 +36,6 @@ pub struct FileRoles {
     /// Set if the node serves [`SITE_DIRECTORY`].
     #[serde(rename = "static", skip_serializing_if = "Option::is_none")]
     pub site: Option<SiteSettings>,
-    /// The path by which command lines name the Wasm layer. It is not a file, because each container would get a copy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub program: Option<String>,
 }
 
 /// How the node serves a static site.
@@ -40,15 +47,21 @@ pub struct SiteSettings {
     pub fallback: Option<String>,
 }
 
-impl FileRoles {
+impl RolesFile {
     pub(crate) fn parse(json: &[u8]) -> Result<Self, String> {
-        let roles: Self = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+        // `flatten` would accept unknown fields.
+        let decode = || -> serde_json::Result<(FileRoles, Option<String>)> {
+            let mut fields: serde_json::Map<_, _> = serde_json::from_slice(json)?;
+            let program = serde_json::from_value(fields.remove("program").unwrap_or_default())?;
+            Ok((serde_json::from_value(fields.into())?, program))
+        };
+        let (roles, program) = decode().map_err(|error| error.to_string())?;
         if roles.read_only.len() > READ_ONLY_MAX {
             return Err(format!("readOnly has more than {READ_ONLY_MAX} entries"));
         }
         match roles.read_only.iter().find(|path| inner(path).is_none()) {
             Some(path) => Err(format!("readOnly: {path:?} is not a directory below /")),
-            None => Ok(roles),
+            None => Ok(Self { roles, program }),
         }
     }
 
@@ -65,13 +78,13 @@ impl FileRoles {
         let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, format!("/{FILE}: {why}"));
         let mut json = Vec::new();
         (std::fs::File::open(file)?.take(FILE_BYTES_MAX)).read_to_end(&mut json)?;
-        let roles = Self::parse(&json).map_err(invalid)?;
+        let Self { roles, program } = Self::parse(&json).map_err(invalid)?;
         let shared = roles.read_only.iter().filter_map(|path| inner(path));
         let site = roles.site.as_ref().map(|_| SITE_DIRECTORY.into());
         let is_missing = |dir: &PathBuf| !direct(dir).is_some_and(|dir| dir.is_dir());
         match shared.chain(site).find(is_missing) {
             Some(dir) => Err(invalid(format!("/{} is not a directory", dir.display()))),
-            None => Ok(roles),
+            None => Ok(Self { roles, program }),
         }
     }
 }
@@ -99,13 +112,15 @@ mod tests {
     fn only_real_directories_of_the_image_can_be_shared() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().canonicalize().unwrap();
-        assert_eq!(FileRoles::read(&root).unwrap(), FileRoles::default());
+        assert_eq!(RolesFile::read(&root).unwrap(), RolesFile::default());
         fs::create_dir_all(root.join("usr/lib")).unwrap();
         fs::create_dir(root.join(RESERVED_DIRECTORY)).unwrap();
         std::os::unix::fs::symlink("..", root.join("up")).unwrap();
         let read = |json: &str| {
             fs::write(root.join(FILE), json).unwrap();
-            FileRoles::read(&root).map_err(|error| error.to_string())
+            RolesFile::read(&root)
+                .map(|file| file.roles)
+                .map_err(|error| error.to_string())
         };
         let roles = read(r#"{"readOnly": ["/usr/lib"]}"#).unwrap();
         assert_eq!(roles.read_only, ["/usr/lib"]);
