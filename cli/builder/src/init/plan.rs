@@ -134,7 +134,7 @@ fn data_warnings(tree: &Tree) -> Vec<String> {
     let migrations = scripts.find_map(|path| {
         let directory = ["migrations", "drizzle"].into_iter().find(|name| path.split('/').next() == Some(name))?;
         Some(format!(
-            "{directory}: these migrations do not run. If they are for SQLite, add `migrations = \"{directory}\"` under [stores] in {FILE}"
+            "{directory}: these migrations do not run unless your code applies them. If they are for SQLite, add `migrations = \"{directory}\"` under [stores] in {FILE}"
         ))
     });
     [env_file_warning(tree), database, migrations]

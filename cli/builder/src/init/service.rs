@@ -127,7 +127,16 @@ impl Service {
                 .any(|flag| word.starts_with(flag))
                 || word.ends_with("-X")
         };
-        if let Some(word) = words.iter().find(is_option) {
+        let text = tree.text(path);
+        for name in ["GOFLAGS", "GOEXPERIMENT", "RUSTFLAGS"]
+            .into_iter()
+            .filter(|name| text.contains(name))
+        {
+            self.warnings.push(format!(
+                "{path}: the build does not get its {name}; set that in your shell"
+            ));
+        }
+        for word in words.iter().filter(is_option) {
             self.warnings.push(format!(
                 "{path}: the build does not get its option {word:?}"
             ));
@@ -242,6 +251,16 @@ mod tests {
                 expected,
                 "{lines}: {warnings:?}"
             );
+        }
+    }
+
+    #[test]
+    fn each_build_option_that_is_lost_is_named() {
+        let lines = "ENV GOFLAGS=-tags=a\nRUN go build -tags b -ldflags \"-X main.c=d\"\nFROM b";
+        let (_, warnings) = settings(lines, Some(80), Some(Protocol::Http));
+        for option in ["GOFLAGS", "-tags", "-X"] {
+            let is_named = warnings.iter().any(|text| text.contains(option));
+            assert!(is_named, "{option}: {warnings:?}");
         }
     }
 
