@@ -6,7 +6,9 @@
 use crate::activator::CPU_BOUND;
 use crate::body::{Body, holding, plain};
 use crate::event::{EVENT_OPTIONS, EventDelivery};
-use crate::extensions::{ForHttpPort, ForStandby, sender, source_address};
+use crate::extensions::{
+    ForHttpPort, ForStandby, HasAlternative, Unrepeatable, sender, source_address,
+};
 use crate::handler::{Handlers, Undelivered};
 use crate::http_port::HttpPort;
 use crate::message::{normalize_response, strip_hop_by_hop};
@@ -101,6 +103,9 @@ impl Delivery {
             };
         }
         if self.is_awaited(to) {
+            if request.extensions().get::<HasAlternative>().is_some() {
+                return Err(refuse(request, "the pod is starting again"));
+            }
             Box::pin(self.wait_for_pod(to)).await;
         }
         let pod = self.policies.peer(to.ip());
@@ -196,7 +201,10 @@ impl Delivery {
         };
         let mut in_flight = RequestGuard::begin(&ports);
         // Probes, hooks and the pod's own containers have no other endpoint.
-        if listener.is_draining() && source_address(&request).is_some_and(|from| from != to.ip()) {
+        if listener.is_draining()
+            && request.extensions().get::<Unrepeatable>().is_none()
+            && source_address(&request).is_some_and(|from| from != to.ip())
+        {
             return Err(refuse(request, "the pod is terminating"));
         }
         let pod = self.policies.peer(to.ip());

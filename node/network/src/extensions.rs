@@ -20,6 +20,14 @@ pub(crate) struct ForStandby(pub(crate) SetKey);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ForHttpPort;
 
+/// Marks a request that another endpoint can take, so that it need not wait for a pod that starts again.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct HasAlternative;
+
+/// Marks a request whose body streams from another node, which cannot repeat it after a refusal.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Unrepeatable;
+
 /// The request extension that identifies the sender.
 #[derive(Debug, Clone)]
 pub(crate) struct Sender(pub(crate) Peer);

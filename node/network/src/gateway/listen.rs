@@ -344,8 +344,10 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, connect
     let close = connection.close.clone();
     let connection = Arc::new(connection);
     let trailers = Trailers::default();
-    let io = TokioIo::new(trailers.stream(TimeoutStream::new(io)));
+    let io = TimeoutStream::new(io);
+    let (upload, io) = (io.upload(), TokioIo::new(trailers.stream(io)));
     let service = service_fn(move |request: Request<Incoming>| {
+        upload.note(&request);
         let trailers = trailers.clone();
         let (connection, busy) = (connection.clone(), connection.slot.busy());
         async move {

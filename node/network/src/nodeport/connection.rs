@@ -60,21 +60,17 @@ pub(super) async fn serve(
         forwarded_for,
         switched: Switched::default(),
     });
+    let stream = TimeoutStream::new(stream);
+    let upload = stream.upload();
     let service = service_fn(|request| {
+        upload.note(&request);
         let (connection, busy) = (connection.clone(), slot.busy());
         async move {
             let response = connection.respond(request).await;
             Ok::<_, Infallible>(response.map(|body| holding(body, busy)))
         }
     });
-    server::serve(
-        TimeoutStream::new(stream),
-        service,
-        false,
-        close.clone(),
-        DRAIN_MAX,
-    )
-    .await;
+    server::serve(stream, service, false, close.clone(), DRAIN_MAX).await;
     let _busy = slot.busy();
     until_drained(connection.switched.relay(), &close).await;
 }

@@ -7,7 +7,7 @@ use crate::activator::ScaledRequest;
 use crate::body::Body;
 use crate::caller::SendOptions;
 use crate::error::SendError;
-use crate::extensions::{Destination, ForHttpPort, Held};
+use crate::extensions::{Destination, ForHttpPort, HasAlternative, Held};
 use crate::handler::Undelivered;
 use crate::table::{InFlight, Location, Scope, Service, ServiceTable, Tried};
 use crate::traffic::{Observer, error_type};
@@ -89,6 +89,7 @@ impl Balancer {
                 .await;
         }
         let mut tried = Tried::default();
+        let mut is_first_round = true;
         let mut deadline: Option<Instant> = None;
         let mut external: Option<(SocketAddr, &str)> = None;
         loop {
@@ -114,6 +115,7 @@ impl Balancer {
                 };
                 Box::pin(service.changed(REFUSED_PAUSE.min(deadline - now))).await;
                 tried.clear();
+                is_first_round = false;
                 continue;
             };
             service.check_private(scope, entry.is_open_route)?;
@@ -128,6 +130,7 @@ impl Balancer {
                     .extensions_mut()
                     .insert(Destination(service.tenant()));
             }
+            mark_alternative(&mut request, (service, port), &tried, is_first_round);
             let attempt = Attempt::begin(&self.observer, service, port, endpoint);
             let sent = self.forwarder.to_endpoint(endpoint, to, request, options);
             let outcome = sent.await;
@@ -231,6 +234,7 @@ impl Balancer {
                     .extensions_mut()
                     .insert(Destination(service.tenant()));
             }
+            mark_alternative(&mut request, (service, port), &tried, now.is_none());
             let attempt = Attempt::begin(&self.observer, service, port, &endpoint);
             let sent = self
                 .forwarder
@@ -265,4 +269,21 @@ impl Balancer {
         let standby = self.forwarder.find_standby(&self.table, service, port);
         standby.filter(|_| scaled.may_try_standby() && scaled.try_standby(&self.table))
     }
+}
+
+/// A server stops before it starts in its node's next process, which can take seconds. Only the last endpoint makes a request wait for that.
+fn mark_alternative(
+    request: &mut Request<Body>,
+    (service, port): (&Service, Option<usize>),
+    tried: &Tried,
+    is_first_round: bool,
+) {
+    if !port.is_some_and(|port| service.is_http_port(port)) {
+        return;
+    }
+    let has_more = is_first_round && tried.count() + 1 < service.endpoints().len(port);
+    match has_more && service.def.affinity.is_none() {
+        true => request.extensions_mut().insert(HasAlternative),
+        false => request.extensions_mut().remove(),
+    };
 }

@@ -2,6 +2,7 @@
 
 mod accept;
 mod head_timer;
+mod linger;
 mod timeouts;
 mod trailers;
 mod upgrade;

@@ -1,5 +1,6 @@
 //! Disconnects clients that stop reading a response or sending a request body.
 
+use super::linger::{Linger, Upload};
 use crate::body::{Body, BoxError};
 use bytes::Bytes;
 use http::Response;
@@ -43,6 +44,7 @@ pub(crate) struct TimeoutStream<T> {
     timer: StallTimer,
     /// The timer for the first bytes, and how many are still missing.
     opening: (StallTimer, usize),
+    linger: Linger,
 }
 
 impl<T> TimeoutStream<T> {
@@ -51,7 +53,12 @@ impl<T> TimeoutStream<T> {
             io,
             timer: StallTimer::default(),
             opening: (StallTimer::default(), OPENING_BYTES),
+            linger: Linger::default(),
         }
+    }
+
+    pub(crate) fn upload(&self) -> Upload {
+        self.linger.upload.clone()
     }
 
     fn checked<R>(
@@ -89,7 +96,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for TimeoutStream<T> {
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for TimeoutStream<T> {
+impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<T> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -118,8 +125,12 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for TimeoutStream<T> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let outcome = Pin::new(&mut self.io).poll_shutdown(cx);
-        self.checked(cx, outcome)
+        if !self.linger.has_begun() {
+            let outcome = Pin::new(&mut self.io).poll_shutdown(cx);
+            ready!(self.checked(cx, outcome))?;
+        }
+        let Self { io, linger, .. } = &mut *self;
+        linger.poll(io, cx).map(Ok)
     }
 }
 

@@ -163,6 +163,10 @@ impl Tried {
         self.0.is_empty()
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.0.len()
+    }
+
     fn contains(&self, addr: &SocketAddr) -> bool {
         self.0.contains(addr)
     }

@@ -14,7 +14,7 @@
 //! is flags, the body's length if it is known, the trailer fields if there are any, and data.
 
 use super::outcome::Failure;
-use crate::extensions::{ForHttpPort, ForStandby, Sender};
+use crate::extensions::{ForHttpPort, ForStandby, HasAlternative, Sender};
 use crate::framing::{self, invalid};
 use crate::message::{ClientTls, RESPONSE_HEAD_BYTES_MAX};
 use crate::netpolicy::Peer;
@@ -56,8 +56,9 @@ const H2C: u8 = 4;
 const FROM_ADDRESS: u8 = 8;
 const FROM_POD: u8 = 16;
 const FOR_STANDBY: u8 = 32;
-/// Releases before 0.4.0 ignore it.
+/// Releases before 0.4.0 ignore this and the next.
 const FOR_HTTP_PORT: u8 = 64;
+const HAS_ALTERNATIVE: u8 = 128;
 
 // Flags of content.
 const COMPLETE: u8 = 1;
@@ -116,6 +117,10 @@ pub(super) fn request(to: SocketAddr, head: &request::Parts, content: &Content) 
     let standby = head.extensions.get::<ForStandby>();
     let flags = flag(TLS, head.extensions.get::<ClientTls>().is_some())
         | flag(FOR_STANDBY, standby.is_some())
+        | flag(
+            HAS_ALTERNATIVE,
+            content.is_complete && head.extensions.get::<HasAlternative>().is_some(),
+        )
         | flag(
             FOR_HTTP_PORT,
             head.extensions.get::<ForHttpPort>().is_some(),
@@ -313,6 +318,9 @@ impl Decoder {
         }
         if flags & FOR_HTTP_PORT != 0 {
             head.extensions.insert(ForHttpPort);
+        }
+        if flags & HAS_ALTERNATIVE != 0 {
+            head.extensions.insert(HasAlternative);
         }
         if flags & TLS != 0 {
             head.extensions.insert(ClientTls);

@@ -5,7 +5,7 @@ use super::lend::{Lender, lend};
 use super::outcome::{Failure, REPLAY_BYTES_MAX};
 use crate::body::{Body, BoxError, empty, full, plain};
 use crate::error::{SendError, chain};
-use crate::extensions::{ForStandby, Sender};
+use crate::extensions::{ForHttpPort, ForStandby, Sender};
 use crate::handler::Undelivered;
 use crate::message::{ClientTls, strip_hop_by_hop};
 use crate::netpolicy::Peer;
@@ -32,6 +32,8 @@ static METHOD: HeaderName = HeaderName::from_static("euston-tunnel-method");
 static URI: HeaderName = HeaderName::from_static("euston-tunnel-uri");
 /// Present if the client used TLS.
 static TLS: HeaderName = HeaderName::from_static("euston-tunnel-tls");
+/// Present if the request is for an HTTP port.
+static HTTP_PORT: HeaderName = HeaderName::from_static("euston-tunnel-http-port");
 /// `h2c` or `http1`, if the Service declares it.
 static PROTOCOL: HeaderName = HeaderName::from_static("euston-tunnel-protocol");
 /// On a response without content: the pod's `Content-Length`, or empty. HTTP/2 would compare it with the tunnel's content.
@@ -190,6 +192,10 @@ fn encode(to: SocketAddr, request: Request<Body>) -> Result<Request<Body>, http:
         }
         None => headers.remove(&PROTOCOL),
     };
+    match head.extensions.get() {
+        Some(ForHttpPort) => headers.insert(&HTTP_PORT, HeaderValue::from_static("1")),
+        None => headers.remove(&HTTP_PORT),
+    };
     headers.insert(&TO, HeaderValue::try_from(to.to_string())?);
     headers.insert(&METHOD, HeaderValue::from_str(head.method.as_str())?);
     headers.insert(&URI, HeaderValue::try_from(head.uri.to_string())?);
@@ -231,6 +237,9 @@ pub fn decode(wire: Request<Body>) -> Result<(SocketAddr, Request<Body>), Respon
     *request.method_mut() = method;
     *request.uri_mut() = uri;
     *request.headers_mut() = head.headers;
+    if request.headers_mut().remove(&HTTP_PORT).is_some() {
+        request.extensions_mut().insert(ForHttpPort);
+    }
     if tls {
         request.extensions_mut().insert(ClientTls);
     }

@@ -9,7 +9,7 @@ use super::outcome::Failure;
 use super::state::{Accepted, Interrupted, Role, State};
 use crate::body::{Body, empty};
 use crate::delivery::Delivery;
-use crate::extensions::sender;
+use crate::extensions::{Unrepeatable, sender};
 use crate::message::strip_hop_by_hop;
 use crate::remote::Wire;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
@@ -36,13 +36,14 @@ pub(crate) async fn serve_link(
     let link = Link::new(Role::Server);
     let accept = |id, (to, request): Accepted| {
         let is_complete = request.body().is_complete;
-        let request = request.map(|content| {
+        let mut request = request.map(|content| {
             let rest =
                 (!content.is_complete).then(|| Rest::Remote(StreamReader::new(link.clone(), id)));
             body::join(content, rest)
         });
         let tenant = sender(&request).tenant_or(|| delivery.policies.peer(to.ip()).tenant());
         if !is_complete {
+            request.extensions_mut().insert(Unrepeatable);
             link.update(|state| state.charge(id, Charge::new(buffers.clone(), tenant.clone())));
         }
         let (delivery, writer) = (

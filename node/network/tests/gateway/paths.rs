@@ -326,11 +326,7 @@ async fn http_is_the_same_on_every_path() {
             let exchange =
                 tokio::time::timeout(Duration::from_secs(60), cluster.transcript(entry, case));
             let faults = match exchange.await.unwrap() {
-                Ok(text)
-                    if kind.has_http_port()
-                        && location != Location::OlderNode
-                        && text.contains("> connection: close") =>
-                {
+                Ok(text) if kind.has_http_port() && text.contains("> connection: close") => {
                     vec!["the connection is not reused".to_owned()]
                 }
                 Ok(text) if entry == Entry::Guest => {

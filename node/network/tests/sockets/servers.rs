@@ -343,3 +343,26 @@ async fn a_slow_client_gets_the_undeclared_trailers_of_each_pipelined_response()
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_request_waits_for_a_pod_that_starts_again_only_without_another() {
+    let (cluster, _port, mut client) = one_server().await;
+    let (first, second) = ("10.128.0.3", "10.128.0.4");
+    for pod in [first, second] {
+        cluster.one.migration().expect(pod.parse().unwrap());
+    }
+    let far = listen(&cluster.two, FAR, 53);
+    http_service(&cluster, &[(first, "n1"), (second, "n1"), (FAR, "n2")]);
+    client.write_all(&GET.repeat(6)).await.unwrap();
+    let served = async {
+        let mut server = accept(&far).await;
+        for _ in 0..6 {
+            respond(&mut server, OK).await;
+            assert_eq!(status(&mut client).await, 204);
+        }
+    };
+    assert!(!is_pending(served).await);
+    http_service(&cluster, &[(first, "n1"), (second, "n1")]);
+    client.write_all(GET).await.unwrap();
+    assert!(is_pending(client.read_u8()).await);
+}
