@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Deploys again and again on three servers and an agent, and fails unless memory, disk use and descriptors level off.
 
-Events and unused blobs are kept for an hour, so only the time after the first 70 minutes is judged. Needs root.
+Events and unused blobs are kept for an hour, so only the time after the first 90 minutes is judged. Needs root.
 """
 
 import argparse
@@ -21,7 +21,7 @@ from cluster import GUESTS, NODE_PORT, REQUEST_ERRORS, Failure, wait_for
 from network import isolate, run
 
 MACHINES = {"s1": "127.0.0.2", "s2": "127.0.0.3", "s3": "127.0.0.4", "w1": "127.0.0.5"}
-FILLING_SECONDS = 70 * 60
+FILLING_SECONDS = 90 * 60
 SAMPLE_EVERY, NEW_PROGRAM_EVERY, NEW_NAME_EVERY = 20, 10, 50
 # The growth from the first to the second half of the judged time that counts as noise.
 NOISE = {"memory": 4.0, "disk": 8.0, "descriptors": 8.0}
@@ -138,8 +138,8 @@ def check(binary: Path, directory: Path, deployments: int, minutes: float) -> No
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path)
-    parser.add_argument("--deployments", type=int, default=2000)
-    parser.add_argument("--minutes", type=float, default=90)
+    parser.add_argument("--deployments", type=int, default=2760)
+    parser.add_argument("--minutes", type=float, default=125)
     arguments = parser.parse_args()
     isolate()
     directory = Path(tempfile.mkdtemp(prefix="euston-growth-"))
