@@ -1,5 +1,5 @@
 #!/bin/sh
-# Fills DIR with what offline builds of this application and of the template need, and writes DIR/env.
+# Fills DIR with what offline builds of this application, of process/project and of the template need, and writes DIR/env.
 #
 #   tests/frameworks/python/fetch.sh DIR [--template]
 #
@@ -30,11 +30,17 @@ for project in $projects; do
     (cd "$work" && EUSTON_CACHE=$dir/cache python3 "$root/cli/builder/src/python/adapter/build.py" --fetch)
 done
 
-# For the template's unit test.
-if ! cmp -s "$dir/templates/requirements.txt" "$dir/venv/requirements.txt"; then
+# This also takes the snapshot, which depends only on the packages.
+requirements=$here/process/project/requirements.txt
+mkdir -p "$dir/process"
+cp "$requirements" "$dir/process/"
+(cd "$dir/process" && EUSTON_MODE=process EUSTON_CACHE=$dir/cache python3 "$root/cli/builder/src/python/adapter/build.py" --fetch)
+
+# For the native side of process/check.py, and for the template's unit test.
+if ! cmp -s "$requirements" "$dir/venv/requirements.txt"; then
     python3 -m venv --clear "$dir/venv"
-    "$dir/venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --requirement "$dir/templates/requirements.txt" pytest
-    cp "$dir/templates/requirements.txt" "$dir/venv/"
+    "$dir/venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$requirements" pytest
+    cp "$requirements" "$dir/venv/"
 fi
 
 # UV_OFFLINE keeps the tests from asking the index for newer versions.

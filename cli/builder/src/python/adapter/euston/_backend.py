@@ -22,6 +22,9 @@ class Session(Protocol):
     def counters(self) -> tuple[int, int]:
         """SQLite's changes() and last_insert_rowid()."""
 
+    def is_foreign(self) -> bool:
+        """Whether the open transaction is another request's, and `execute` would wait for its end."""
+
     def began(self, rollback: Callable[[], None]) -> None:
         """A transaction is open. The method `rollback` ends it."""
 

@@ -81,7 +81,7 @@ class Connection:
 
     @property
     def in_transaction(self) -> bool:
-        return bool(self._levels)
+        return bool(self._levels) and not self._open().is_foreign()
 
     @property
     def isolation_level(self) -> str | None:
@@ -106,11 +106,11 @@ class Connection:
         return self.cursor().executescript(script)
 
     def commit(self) -> None:
-        if self._levels:
+        if self.in_transaction:
             self._run("COMMIT")
 
     def rollback(self) -> None:
-        if self._levels:
+        if self.in_transaction:
             self._run("ROLLBACK")
 
     def close(self) -> None:

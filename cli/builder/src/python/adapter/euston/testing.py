@@ -58,6 +58,9 @@ class LocalSession:
         changes, row = self.connection.execute("SELECT changes(), last_insert_rowid()").fetchone()
         return changes, row
 
+    def is_foreign(self) -> bool:
+        return False
+
     def began(self, rollback: Callable[[], None]) -> None:
         """Threads can wait for each other, so nothing is reserved."""
 

@@ -20,8 +20,21 @@ def copy_library(target: Path) -> None:
         shutil.copytree(ADAPTER / name, target / name, ignore=shutil.ignore_patterns("__pycache__"))
 
 
+def handler_world(task: dict[str, Any]) -> list[str | Path]:
+    # Each import slows the start of a sandbox, so only users of Spin's SDK get all of them.
+    if task.get("spin_sdk"):
+        return ["--world", WORLD, "componentize"]
+    return ["--world", WORLD, "--wit-path", ADAPTER / "world.wit", "componentize", "--intersect-world", "euston:python/service"]
+
+
+def process_world(toolchain: Toolchain, work: Path) -> list[str | Path]:
+    shutil.copytree(toolchain.sdk / "spin_sdk" / "wit" / "deps", work / "wit" / "deps")
+    shutil.copy(ADAPTER / "process.wit", work / "wit")
+    return ["--world", "euston:process/python@0.1.0", "--wit-path", work / "wit", "--world-module", "euston_wit", "--full-names", "componentize"]
+
+
 def componentize(toolchain: Toolchain, mounts: tuple[Path, Path, Path], task: dict[str, Any], output: Path) -> dict[str, Any]:
-    """Passes `task` to euston_guest.snapshot, and returns its report.
+    """Passes `task` to euston_guest.snapshot or euston_guest.process.preload, and returns its report.
 
     The guest sees `mounts` at /0, /1 and /2, the SDK at /3, and the task at /4. It writes
     `output` only if the report says "done".
@@ -32,15 +45,13 @@ def componentize(toolchain: Toolchain, mounts: tuple[Path, Path, Path], task: di
         exchange.mkdir(parents=True)
         (exchange / "task.json").write_text(json.dumps(task))
         command: list[str | Path] = [sys.executable, "-S", "-c", "import componentize_py; componentize_py.script()"]
-        command += ["--quiet", "--world", WORLD]
-        # Each import slows the start of a sandbox, so only users of Spin's SDK get all of them.
-        narrow = [] if task.get("spin_sdk") else ["--intersect-world", "euston:python/service"]
-        command += ["--wit-path", ADAPTER / "world.wit"] if narrow else []
-        command += ["componentize", *narrow, "--output", output.resolve()]
-        for path in (*mounts, toolchain.sdk):
+        is_process = "libraries" in task
+        command += ["--quiet", *(process_world(toolchain, Path(work)) if is_process else handler_world(task)), "--output", output.resolve()]
+        # A process does not use the SDK. An empty directory keeps the numbers of the mounts.
+        for path in (*mounts, mounts[0] if is_process else toolchain.sdk):
             command += ["--python-path", path.resolve()]
         env = {"PYTHONPATH": str(toolchain.tools), "VIRTUAL_ENV": work}
-        result = attempt([*command, "euston_guest.main"], env, Path(work))
+        result = attempt([*command, "euston_guest.process.main" if is_process else "euston_guest.main"], env, Path(work))
         file = exchange / "report.json"
         report: dict[str, Any] = json.loads(file.read_text()) if file.is_file() else {}
     if "error" in report:

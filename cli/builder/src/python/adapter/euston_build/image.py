@@ -1,6 +1,6 @@
 """Assembles .euston/build.
 
-    app.wasm        the interpreter, with a snapshot of the imported application
+    app.wasm        the interpreter, with a snapshot of the imported application, or of only its libraries
     files/0         the project
     shared/1        the packages
     shared/2        the adapter
@@ -30,17 +30,22 @@ BUILD = Path(".euston", "build")
 STATE = Path(".euston", "python-state")
 
 
-def build(toolchain: Toolchain, entry: Entry) -> None:
+def list_project() -> tuple[Listing, list[str]]:
+    """Returns the project's files, and the paths of [files]."""
     settings = read_toml(Path("euston.toml"))
     listing = list_files(Path(), settings.get("env-files", []))
     added = settings.get("files", {})
     for path, reason in listing.withheld:
         if f"/0/{path}" not in added:
             warn(f'{path} is not in the image, because {reason}. To add it, write "/0/{path}" = "{path}" under [files]')
+    return listing, sorted(added)
 
+
+def build(toolchain: Toolchain, entry: Entry) -> None:
+    listing, added = list_project()
     library, entries, has_sdk = fetch(toolchain)
     variables = sorted(filter(None, os.environ.get("EUSTON_VARIABLES", "").split(",")))
-    task = {"entry": asdict(entry), "variables": variables, "added_files": sorted(added), "spin_sdk": has_sdk}
+    task = {"entry": asdict(entry), "variables": variables, "added_files": added, "spin_sdk": has_sdk}
     base = fingerprint([toolchain.id, task, entries], [ADAPTER / "world.wit", *sorted(ADAPTER.glob("euston*/**/*.py"))])
     digest = fingerprint([base, listing.directories], listing.files)
     stamp = STATE / "build.json"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 from .project import parse_entry
@@ -14,12 +15,17 @@ def main(arguments: list[str]) -> int:
         if len(arguments) != 1:
             raise BuildError("expected one argument, such as src/app.py:app")
         entry = None if arguments[0] == "--fetch" else parse_entry(arguments[0], Path())
+        mode = os.environ.get("EUSTON_MODE", "handler")
+        if mode not in ("handler", "process"):
+            raise BuildError(f"EUSTON_MODE is {mode!r}; expected handler or process")
         toolchain = Toolchain()
-        # This module needs the toolchain's libraries.
-        from . import image
+        # These modules need the toolchain's libraries.
+        from . import image, process
 
         if entry:
-            image.build(toolchain, entry)
+            (process if mode == "process" else image).build(toolchain, entry)
+        elif mode == "process":
+            process.snapshot(toolchain, process.fetch(toolchain)[1])
         else:
             image.fetch(toolchain)
     except (BuildError, OSError) as error:

@@ -6,8 +6,6 @@ from importlib.machinery import ModuleSpec, PathFinder
 from types import ModuleType
 from typing import Any
 
-from . import http, httpx, missing, storage, threads
-
 Patch = Callable[[Any], None]
 
 
@@ -31,8 +29,7 @@ class PatchingFinder:
         return spec
 
 
-def install() -> None:
-    patches: dict[str, Patch] = {**threads.PATCHES, **http.PATCHES, **httpx.PATCHES, **storage.PATCHES, **missing.PATCHES}
+def install(patches: dict[str, Patch]) -> None:
     for name, patch in patches.items():
         if name in sys.modules:
             patch(sys.modules[name])

@@ -1,0 +1,150 @@
+"""An ASGI 3 server that behaves like one process of uvicorn: https://asgi.readthedocs.io/en/latest/specs/www.html"""
+
+import asyncio
+import contextvars
+from typing import Any
+from urllib.parse import unquote
+
+from ..asgi import App, Message
+from .bindings import server
+from .exchange import CANCELLED, CURRENT, FULL, OPEN, UNKNOWN_ADDRESS, WRITE_BYTES_MAX, Exchange
+from .loop import Loop
+from .reactor import REACTOR
+
+
+class AsgiExchange(Exchange):
+    has_received = False
+    changed: asyncio.Event | None = None
+
+    def notify(self) -> None:
+        self.refresh()
+        self.wake()
+
+    def wake(self) -> None:
+        if self.changed:
+            self.changed.set()
+            self.changed = None
+
+    async def wait(self) -> None:
+        self.changed = self.changed or asyncio.Event()
+        await self.changed.wait()
+
+    async def receive(self) -> Message:
+        if self.has_received and self.has_more and self.flow is not CANCELLED:
+            # A fast upload must not keep the loop for itself.
+            await asyncio.sleep(0)
+        while not (self.flow is CANCELLED or self.is_complete or self.has_ended):
+            if self.has_more or not self.has_received:
+                data = self.read() if self.has_more else b""
+                if data is None:
+                    self.flow = CANCELLED
+                    break
+                if data or not self.has_more:
+                    self.has_received = True
+                    return {"type": "http.request", "body": data, "more_body": self.has_more}
+            await self.wait()
+        return {"type": "http.disconnect"}
+
+    async def send(self, message: Message) -> None:
+        kind = message["type"]
+        if kind == "http.response.start" and self.head is None:
+            headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in message.get("headers", ())]
+            self.set_head(message["status"], headers)
+            return
+        if kind != "http.response.body" or self.head is None or self.is_complete:
+            raise RuntimeError(f"the ASGI message {kind!r} is not expected here")
+        data, is_last = message.get("body", b""), not message.get("more_body")
+        if type(data) is not bytes:
+            data = bytes(memoryview(data))
+        for start in range(0, len(data) or 1, WRITE_BYTES_MAX):
+            while self.flow is FULL and not self.has_ended:
+                await self.wait()
+            if self.flow is OPEN and not self.has_ended:
+                self.write(data[start : start + WRITE_BYTES_MAX], is_last and start + WRITE_BYTES_MAX >= len(data))
+        if is_last or self.flow is CANCELLED:
+            self.wake()
+        if not is_last:
+            await asyncio.sleep(0)
+
+    def settle(self) -> None:
+        """The application waits: before its body, which otherwise goes out with the head, or after it."""
+        if self.is_complete:
+            # Background work has no deadline, but stays in the trace.
+            self.trace_headers()
+            self.release()
+        elif self.head and not self.is_started:
+            self.write(b"", False)
+
+
+class Server:
+    def __init__(self, app: App, loop: Loop, state: dict[str, Any], root_path: str, port: int) -> None:
+        self.app, self.loop, self.state, self.root_path, self.port = app, loop, state, root_path, port
+        # Requests inherit the variables that the top level has set.
+        self.context = contextvars.copy_context()
+        self.tasks: dict[AsgiExchange, asyncio.Task[None]] = {}
+        self.unsettled: set[AsgiExchange] = set()
+        self.stopped: asyncio.Future[None] = loop.create_future()
+
+    async def serve(self) -> None:
+        """Returns when the container stops, and the requests' background work has ended."""
+        self.loop._selector.accept = self.accept
+        try:
+            await self.stopped
+        finally:
+            self.loop._selector.accept = None
+        if self.tasks:
+            await asyncio.wait(self.tasks.values())
+
+    def accept(self) -> bool:
+        while self.unsettled:
+            self.unsettled.pop().settle()
+        if REACTOR.is_stopping and not self.stopped.done():
+            self.stopped.set_result(None)
+            return True
+        request = server.accept() if REACTOR.may_accept else None
+        if request is None:
+            REACTOR.may_accept = False
+            return False
+        exchange, context = AsgiExchange(request), self.context.copy()
+        context.run(CURRENT.set, exchange)
+        REACTOR.listeners[exchange.id] = exchange.notify
+        task = self.loop.create_task(self.handle(exchange), context=context)
+        if not exchange.has_ended:
+            self.tasks[exchange] = task
+        return True
+
+    async def handle(self, exchange: AsgiExchange) -> None:
+        async def send(message: Message) -> None:
+            await exchange.send(message)
+            self.unsettled.add(exchange)
+
+        try:
+            await self.app(self.scope(exchange.request), exchange.receive, send)
+            if not (exchange.is_complete or exchange.flow is CANCELLED):
+                raise RuntimeError("the application returned without completing its response")
+        except BaseException:
+            exchange.log_failure()
+        finally:
+            REACTOR.listeners.pop(exchange.id, None)
+            self.tasks.pop(exchange, None)
+            self.unsettled.discard(exchange)
+            exchange.end()
+            exchange.wake()
+
+    def scope(self, request: Any) -> Message:
+        path, _, query = request.target.partition("?")
+        return {
+            "type": "http",
+            "asgi": {"version": "3.0", "spec_version": "2.3"},
+            "http_version": "1.1",
+            "method": request.method,
+            "scheme": "https" if request.is_https else "http",
+            "path": self.root_path + (unquote(path) if "%" in path else path),
+            "raw_path": (self.root_path + path).encode(),
+            "query_string": query.encode(),
+            "root_path": self.root_path,
+            "headers": [line.partition(b":")[::2] for line in request.headers.encode("latin-1").split(b"\n")[:-1]],
+            "client": (request.peer or UNKNOWN_ADDRESS, 0),
+            "server": (UNKNOWN_ADDRESS, self.port),
+            "state": self.state.copy(),
+        }

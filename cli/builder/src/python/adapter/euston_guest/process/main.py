@@ -1,0 +1,67 @@
+"""The command's export. componentize-py imports this module during the build."""
+
+import gc
+import importlib
+import json
+import mimetypes
+import os
+import sys
+import tempfile
+
+from euston_wit import exports
+
+import euston._backend
+
+from .. import compat, phase, survey, warmup
+from ..compat import missing, storage
+from ..snapshot import ADAPTER, EXCHANGE, LIBRARY, PACKAGES, PROJECT, compile_tree
+from . import commands, modules, pools, services, serving, sockets, system, threads, tracing
+from .preload import Preloader
+
+
+class WasiCliRun026(exports.WasiCliRun026):  # type: ignore[misc]
+    def run(self) -> None:
+        phase.is_build = False
+        system.run_and_exit(start)
+
+
+def start() -> None:
+    PRELOADER.inputs.randomness.reseed()
+    system.resume()
+    commands.run(sys.argv[1:])
+
+
+def install() -> None:
+    system.buffer_lines()
+    patches: dict[str, compat.Patch] = {name: patch for name, patch in missing.PATCHES.items() if name != "flask"}
+    for part in (storage, threads, pools, sockets, system, tracing, serving):
+        patches.update(part.PATCHES)
+    compat.install(patches)
+    euston._backend.use(services.ProcessBackend())
+
+
+def preload() -> Preloader:
+    compile_tree(ADAPTER)
+    sys.path[:] = map(str, [LIBRARY, PACKAGES, ADAPTER])
+    os.chdir(PROJECT)
+    os.environ.clear()
+    os.environ.update(system.DEFAULTS)
+    warmup.import_all([*modules.STANDARD, *warmup.LATE_IMPORTS["sys"]])
+    mimetypes.init()
+    preloader = Preloader()
+    tempfile.tempdir = "/tmp"
+    with survey.capture_output():
+        sys.meta_path.insert(0, preloader.load(modules.candidates(str(PACKAGES))))
+    tempfile.tempdir = None
+    # The project's directory was empty.
+    sys.path_importer_cache.pop(str(PROJECT), None)
+    importlib.invalidate_caches()
+    (EXCHANGE / "report.json").write_text(json.dumps({"done": True, "skipped": preloader.skipped}))
+    return preloader
+
+
+install()
+PRELOADER = preload()
+gc.collect()
+# A collection would write to every object, and so copy the snapshot's pages for each process.
+gc.freeze()

@@ -1,0 +1,136 @@
+"""Standard streams, the terminal, signals, clocks and the exit of a process."""
+
+import atexit
+import contextlib
+import gc
+import io
+import logging
+import os
+import sys
+import threading
+import time
+import warnings
+import zoneinfo
+from collections.abc import Callable
+from typing import Any, TextIO
+
+from .. import phase
+from .bindings import exit_with_code, terminal
+from .command_line import UsageError
+from .reactor import REACTOR
+from .threads import finish_timers
+
+DEFAULTS = {"HOME": "/tmp"}
+UTC = ("", "UTC", "UTC0", "Etc/UTC", "GMT")
+
+
+def buffer_lines() -> None:
+    """Unbuffered streams drop what one write does not take, and would mix the lines of workers."""
+    for descriptor, name in enumerate(("stdout", "stderr"), start=1):
+        stream: Any = open(descriptor, "w", buffering=1, encoding="utf-8", errors="backslashreplace", closefd=False)
+        stream.buffer.raw.name = f"<{name}>"
+        setattr(sys, name, stream)
+        setattr(sys, f"__{name}__", stream)
+
+
+def resume() -> None:
+    """Renews what the standard library has read during the build."""
+    for name, value in DEFAULTS.items():
+        os.environ.setdefault(name, value)
+    vars(logging)["_startTime"] = time.time_ns()
+    if "PYTHONTZPATH" in os.environ:
+        zoneinfo.reset_tzpath()
+    if filters := os.environ.get("PYTHONWARNINGS"):
+        vars(warnings)["_processoptions"](filters.split(","))
+    if os.environ.get("TZ", "") not in UTC:
+        phase.warn("TZ has no effect: local time is UTC. Use zoneinfo for other zones")
+
+
+def exit_code(function: Callable[[], object]) -> int:
+    try:
+        function()
+    except SystemExit as request:
+        if request.code is None or isinstance(request.code, int):
+            return request.code or 0
+        print(request.code, file=sys.stderr)
+        return 1
+    except UsageError as error:
+        print(f"error: {error}", file=sys.stderr)
+        return 2
+    except BaseException as error:
+        trace = error.__traceback__
+        while trace and trace.tb_frame.f_code.co_filename.startswith(("/2/", "<frozen", "/python/importlib/")):
+            trace = trace.tb_next
+        sys.excepthook(type(error), error.with_traceback(trace or error.__traceback__), error.__traceback__)
+        return 130 if isinstance(error, KeyboardInterrupt) else 1
+    return 0
+
+
+def run_and_exit(function: Callable[[], object]) -> None:
+    code = 1
+    try:
+        code = exit_code(function)
+        for callback in [*reversed(vars(threading)["_threading_atexits"]), finish_timers]:
+            exit_code(callback)
+        atexit._run_exitfuncs()
+        # The interpreter is not finalised, which would close the files. Wrappers are younger than what they wrap.
+        streams = [sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__]
+        files = [one for one in reversed(gc.get_objects()) if issubclass(type(one), io.IOBase.__mro__[1])]
+        for action in [getattr(one, "flush", int) for one in streams + files] + [one.close for one in files]:
+            with contextlib.suppress(Exception):
+                action()
+    finally:
+        os._exit(code)
+
+
+def patch_os(module: Any) -> None:
+    """libc tells the node only whether the code is 0."""
+
+    def exit_now(status: int) -> None:
+        phase.require_sandbox("exits")
+        exit_with_code(status & 0xFF)
+
+    module._exit = exit_now
+
+
+def patch_signal(module: Any) -> None:
+    install = module.signal
+
+    def signal(signalnum: int, handler: Any) -> Any:
+        phase.require_sandbox("handles a signal")
+        previous = install(signalnum, handler)
+        REACTOR.update_signal()
+        return previous
+
+    module.signal = signal
+
+
+def patch_time(module: Any) -> None:
+    block = module.sleep
+
+    def sleep(seconds: float, /) -> None:
+        if REACTOR.can_interrupt() and seconds >= 0:
+            REACTOR.wait(0)
+            REACTOR.wait_until(bool, seconds)
+        else:
+            block(seconds)
+
+    # A built-in function does not become a method in a class.
+    module.sleep = staticmethod(sleep)
+    # WASI has no CPU clock. libc uses the elapsed time instead, but counts it from the build.
+    module.process_time, module.process_time_ns = module.monotonic, module.monotonic_ns
+
+
+def patch_getpass(module: Any) -> None:
+    def getpass(prompt: str = "Password: ", stream: TextIO | None = None, *, echo_char: str | None = None) -> str:
+        terminal.set_echo(False)
+        try:
+            return str(module._raw_input(prompt, stream))
+        finally:
+            terminal.set_echo(True)
+            print(file=stream or sys.stderr)
+
+    module.getpass = getpass
+
+
+PATCHES = {"os": patch_os, "signal": patch_signal, "time": patch_time, "getpass": patch_getpass}

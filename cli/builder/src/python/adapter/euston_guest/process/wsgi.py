@@ -1,0 +1,142 @@
+"""A WSGI server (PEP 3333) that handles one request at a time, like gunicorn's default worker."""
+
+import functools
+import io
+import os
+import sys
+from collections.abc import Callable, Iterator
+from typing import Any
+from urllib.parse import unquote_to_bytes
+
+from ..protocol import ClientDisconnected
+from ..wire import PartReader
+from ..wsgi import App
+from .bindings import server
+from .exchange import CANCELLED, CURRENT, FULL, UNKNOWN_ADDRESS, WRITE_BYTES_MAX, Exchange
+from .headers import parse_headers
+from .reactor import REACTOR
+
+
+class WsgiExchange(Exchange):
+    # What remains of the response's Content-Length.
+    unsent: int | None = None
+
+    def start_response(self, status: str, headers: list[tuple[str, str]], exc_info: Any = None) -> Callable[[bytes], None]:
+        if exc_info and self.is_started:
+            raise exc_info[1].with_traceback(exc_info[2])
+        if self.head and not exc_info:
+            raise RuntimeError("start_response was called twice")
+        self.set_head(int(status[:3]), headers)
+        self.unsent = None
+        for name, value in headers:
+            if name.lower() == "content-length":
+                self.unsent = int(value)
+        return self.send
+
+    def send(self, data: bytes, is_last: bool = False) -> None:
+        if not isinstance(data, bytes):
+            raise TypeError(f"a response consists of bytes, not {type(data).__name__}")
+        if self.is_complete:
+            return
+        if self.unsent is not None:
+            data = data[: self.unsent]
+            self.unsent -= len(data)
+            is_last = is_last or self.unsent == 0
+        for start in range(0, len(data) or is_last, WRITE_BYTES_MAX):
+            while self.flow is FULL:
+                # The application may have waited since the last write, which consumes the token.
+                self.refresh()
+                if self.flow is FULL:
+                    REACTOR.wait(None)
+            if self.flow is CANCELLED:
+                raise ClientDisconnected("the client has left")
+            self.write(data[start : start + WRITE_BYTES_MAX], is_last and start + WRITE_BYTES_MAX >= len(data))
+
+    def next_part(self) -> bytes:
+        while self.has_more:
+            data = self.read()
+            if data is None:
+                raise ClientDisconnected("the request's body broke off")
+            if data:
+                return data
+            if self.has_more:
+                REACTOR.wait(None)
+        return b""
+
+    def run(self, app: App, base: dict[str, Any]) -> None:
+        try:
+            result = app(self.environment(base), self.start_response)
+            try:
+                for part in result:
+                    self.send(part)
+                self.send(b"", is_last=True)
+            finally:
+                if close := getattr(result, "close", None):
+                    close()
+        except ClientDisconnected:
+            pass
+        except SystemExit:
+            raise
+        except BaseException:
+            self.log_failure()
+        finally:
+            self.end()
+
+    def environment(self, base: dict[str, Any]) -> dict[str, Any]:
+        request = self.request
+        path, _, query = request.target.partition("?")
+        path = path.removeprefix(base["SCRIPT_NAME"])
+        parts: Iterator[bytes] = iter(self.next_part, b"")
+        environ = {
+            **base,
+            "REQUEST_METHOD": request.method,
+            "PATH_INFO": path if path.isascii() and "%" not in path else unquote_to_bytes(path).decode("latin-1"),
+            "QUERY_STRING": query.encode().decode("latin-1"),
+            "RAW_URI": request.target,
+            "REMOTE_ADDR": request.peer or UNKNOWN_ADDRESS,
+            "wsgi.url_scheme": "https" if request.is_https else "http",
+            "wsgi.input": io.BufferedReader(PartReader(parts)) if self.has_more else io.BytesIO(),
+        }
+        for name, value in parse_headers(request.headers):
+            if key := variable_of(name):
+                environ[key] = f"{environ[key]}{'; ' if name == 'cookie' else ','}{value}" if key in environ else value
+        return environ
+
+
+@functools.lru_cache(maxsize=128)
+def variable_of(header: str) -> str | None:
+    # X_Real_IP would pass for X-Real-IP.
+    if "_" in header:
+        return None
+    key = header.upper().replace("-", "_")
+    return key if key in ("CONTENT_TYPE", "CONTENT_LENGTH") else f"HTTP_{key}"
+
+
+def serve(app: App, port: int) -> None:
+    """Returns when the container stops."""
+    base = {
+        "SCRIPT_NAME": os.environ.get("SCRIPT_NAME", ""),
+        "SERVER_NAME": UNKNOWN_ADDRESS,
+        "SERVER_PORT": str(port),
+        "SERVER_PROTOCOL": "HTTP/1.1",
+        "wsgi.version": (1, 0),
+        "wsgi.input_terminated": True,
+        "wsgi.errors": sys.stderr,
+        "wsgi.multithread": False,
+        "wsgi.multiprocess": True,
+        "wsgi.run_once": False,
+    }
+    served = 0
+    while not REACTOR.is_stopping:
+        request = server.accept()
+        if request is None:
+            REACTOR.wait(None)
+            continue
+        exchange = WsgiExchange(request)
+        CURRENT.set(exchange)
+        exchange.run(app, base)
+        CURRENT.set(None)
+        served += 1
+        # Under constant load, timers must still run, and tokens must not accumulate.
+        if REACTOR.timers or served % 16 == 0:
+            REACTOR.wait(0)

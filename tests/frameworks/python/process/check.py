@@ -1,0 +1,28 @@
+"""Checks Python's process mode on the `euston dev` of KUBECONFIG, which must have OTEL_EXPORTER_OTLP_ENDPOINT set.
+
+Needs kubectl, openssl, and a Python with the packages of project/requirements.txt.
+"""
+
+import argparse
+import shutil
+import signal
+import tempfile
+from pathlib import Path
+
+from commands import administration, life, programs
+from concurrency import interleaving, workers
+from harness import Project
+from responses import asgi, wsgi
+
+CHECKS = {check.__name__: check for check in (wsgi, asgi, interleaving, workers, programs, administration, life)}
+
+parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("euston", type=Path, help="the binary")
+parser.add_argument("checks", nargs="+", choices=CHECKS)
+options = parser.parse_args()
+signal.signal(signal.SIGTERM, signal.default_int_handler)
+with tempfile.TemporaryDirectory() as scratch:
+    project = Project(options.euston.resolve(), shutil.copytree(Path(__file__).parent / "project", Path(scratch, "project")))
+    for name in options.checks:
+        CHECKS[name](project)
+        print(f"{name} passed", flush=True)

@@ -1,0 +1,117 @@
+"""Commands, workers and failures at the start."""
+
+import json
+import os
+import pty
+import select
+import sys
+
+from harness import HOST, PATIENCE, Project, assert_equal, output, started
+from peers import tls_servers
+
+# Each has the same output and exit code under CPython.
+PROGRAMS = [
+    "import sys; print(sys.argv, __name__, input(), sys.stdin.read(), sys.stdin.isatty(), end=''); sys.exit(42)",
+    "import atexit; atexit.register(print, 'last'); 1 / 0",
+    "import os; print('x' * 300_000, flush=True); os._exit(5)",
+    "import sys; sys.exit('text')",
+    "kept = open(1, 'w', closefd=False); kept.write('never closed')",
+    "import threading; threading.Timer(0.1, print, ['late']).start(); t = threading.Timer(99, print); t.start(); t.cancel(); t.join()",
+    "import threading, time; t = time.monotonic(); print(threading.Event().wait(0.2), time.monotonic() - t >= 0.2, time.process_time() >= 0)",
+    "import queue, threading; q = queue.Queue(); threading.Timer(0.1, q.put, [7]).start(); print(q.get())",
+    "import concurrent.futures as f, threading; l = threading.local(); p = f.ThreadPoolExecutor(1, '', setattr, (l, 'a', 1)); print(p.submit(lambda: l.a).result(), vars(l))",
+    "import asyncio as a\nasync def f(): l = a.get_running_loop(); print(await a.to_thread(lambda: a.run_coroutine_threadsafe(a.sleep(0.1, 3), l).result()))\na.run(f())",
+    "import asyncio as a\nasync def f(): a.get_running_loop().run_in_executor(None, print, 'not awaited')\na.run(f())",
+    "f = lambda n: n and list(map(f, [n - 1]))[0]\nprint(f(400))\ntry: f(-1)\nexcept RecursionError: print('too deep')",
+    "a = []\nfor _ in range(7_500): a = [{0: a}]\ntry: repr(a)\nexcept RecursionError: del a; print('too deep')",
+    "import sys; print('flask' in sys.modules); import flask; print('jinja2' in sys.modules, 'sqlalchemy' in sys.modules)",
+    "import importlib.util, os, pkgutil; print(os.path.basename(importlib.util.find_spec('flask').origin), len(pkgutil.get_data('certifi', 'core.py')) > 0)",
+    "import logging; print(0 <= logging.makeLogRecord({}).relativeCreated < 9000)",
+]
+# The distance between two large blocks shows what was allocated between them.
+LEAK = """
+from euston_guest.process.bindings import readiness, server
+blocks = [bytes(3 << 20) for _ in range(3)]
+for _ in range(60_000):
+    readiness.wait(0, 1), server.trace_headers(0), server.write(0, b"data", True)
+exit(f"lost {(id(bytes(3 << 20)) - id(blocks[-1]) - (3 << 20)) // 100_000} blocks")
+"""
+# The exit code, and a part of the output.
+OWN = [
+    (["python", "-c", LEAK], 1, "lost 0 blocks"),
+    (["sh", "-c", "true"], 127, "sh: command not found"),
+    (["gunicorn", "--certfile=a.pem", "web:app"], 2, "'certfile' is not supported"),
+    (["gunicorn", "-w4", "web:app"], 1, "gets no requests"),
+    (["python", "-c", "import threading\ntry: threading.Thread(target=print).start()\nexcept RuntimeError: pass"], 0, "can't start new thread for print"),
+    (["python", "-c", "import queue; queue.Queue().get()"], 1, "waits for another thread"),
+    (["python", "-c", "import ssl; ssl.create_default_context().verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF"], 1, "does not support revocation"),
+]
+
+
+def programs(project: Project) -> None:
+    (project.path / "tools").mkdir()
+    for name, text in {"click": "MINE = 1", "secrets": "MINE = 2", "hiding": "import click, secrets; print(click.MINE, secrets.MINE)"}.items():
+        (project.path / f"tools/{name}.py").write_text(text)
+    lines = [["-c", program, "a b"] for program in PROGRAMS] + [["-um", "base64"], ["tools/hiding.py"], ["missing.py"], ["-m", "missing"], ["-"]]
+    with project.deployed("tools", "web.py:app"):
+        stdin = "print(1)\nprint('ü')\n"
+        native = [project.run(sys.executable, "-B", *line, stdin=stdin) for line in lines]
+        pod = [project.execute("tools", "python", *line, stdin=stdin) for line in lines]
+        print(*(done.stderr for done in pod), file=sys.stderr)
+        assert_equal(*([(line, done.returncode, len(done.stdout), done.stdout[:200]) for line, done in zip(lines, side)] for side in (native, pod)))
+
+        with tls_servers(project.path.parent) as given:
+            expected = output(project.run(sys.executable, "clients.py", "127.0.0.1", stdin=json.dumps(given))).splitlines()
+            assert all(line.startswith("fails") == (" raised " in line) for line in expected), expected
+            done = project.execute("tools", "python", "clients.py", HOST, stdin=json.dumps(given))
+            print(done.stderr, file=sys.stderr)
+            assert_equal(expected, output(done).splitlines())
+
+        draw = "import random, uuid, tempfile; print(random.random(), uuid.uuid4(), tempfile.mktemp())"
+        assert len({word for _ in range(2) for word in output(project.execute("tools", "python", "-c", draw)).split()}) == 6
+        for line, code, part in OWN:
+            done = project.execute("tools", *line)
+            assert done.returncode == code and part in done.stderr, done
+
+
+def converse(project: Project, command: list[str], steps: list[tuple[str, str]]) -> str:
+    """Types each line after its prompt, and returns what the terminal has shown."""
+    terminal, far = pty.openpty()
+    shown = ""
+    with started([project.euston, "app", "run", "--", *command], cwd=project.path, stdin=far, stdout=far, stderr=far) as process:
+        for prompt, line in steps:
+            while prompt not in shown:
+                assert select.select([terminal], [], [], PATIENCE)[0], shown
+                shown += os.read(terminal, 4096).decode()
+            os.write(terminal, f"{line}\r".encode())
+        assert process.wait(PATIENCE) == 0, shown
+    os.close(terminal)
+    os.close(far)
+    return shown
+
+
+def administration(project: Project) -> None:
+    with project.deployed("admin", "web.py:app", "release.command = 'alembic upgrade head'"):
+        assert "orders (head)" in output(project.execute("admin", "alembic", "current"))
+        assert "Applying auth.0001_initial... OK" in output(project.run(project.euston, "app", "run", "--", "manage.py", "migrate"))
+        steps = [("Username", "ann"), ("Email", "ann@example.com"), ("Password:", "not shown"), ("(again):", "not shown"), ("successfully", "")]
+        shown = converse(project, ["manage.py", "createsuperuser"], steps)
+        assert "ann@example.com" in shown and "not shown" not in shown, shown
+        converse(project, ["python", "manage.py", "shell"], [(">>> ", "User.objects.get().check_password('not shown')"), ("True", "exit()")])
+
+
+def life(project: Project) -> None:
+    files = None
+    for entry in ("web.py:app", "service.py:app"):
+        # An edit leaves the program and the libraries as they are.
+        (project.path / "edited.py").write_text(f"# {entry}")
+        name = f"broken-{entry.partition('.')[0]}"
+        done = project.try_deploy(name, entry, "")
+        project.run(project.euston, "app", "delete", "--yes", name)
+        assert done.returncode != 0 and "KeyError: 'GREETING'" in done.stderr, done
+        build = project.path / ".euston/build"
+        before, files = files, [(path, path.stat().st_ino, path.stat().st_mtime_ns) for path in [build / "app.wasm", *sorted(build.glob("shared/**/*"))]]
+        assert before is None or (before == files and "Resolving" not in done.stderr)
+    for wait in ("sleep", "event", "socket", "asyncio"):
+        with project.deployed(wait, "worker.py", f"worker = true\nenv.WAIT = '{wait}'"):
+            assert (log := project.stop(wait)) == "working\nstopped in order\n", log
