@@ -1,5 +1,5 @@
 #!/bin/sh
-# Fetches what builds of this application and of the TypeScript template need without a registry, and writes DIR/env.
+# Fetches what builds of this application, of ../node/app and of the TypeScript template need without a registry, and writes DIR/env.
 #
 #   tests/frameworks/typescript/fetch.sh DIR [--application]
 #
@@ -10,8 +10,8 @@ here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 root=$here/../../..
 cli=$root/cli
 case $#:${2-} in
-1:) names="frameworks templates" ;;
-2:--application) names=frameworks ;;
+1:) names="frameworks node templates" ;;
+2:--application) names="frameworks node" ;;
 *)
     echo "usage: $0 DIR [--application]" >&2
     exit 2
@@ -26,18 +26,22 @@ work=$(mktemp -d "$dir/work.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 # A build installs the toolchain, fills npm's cache, and compiles the engine for the project's interfaces.
 for name in $names; do
-    project=$here stamp=$dir/inputs-$name
-    [ "$name" = frameworks ] || project=$cli/builder/src/typescript/template
+    stamp=$dir/inputs-$name
+    case $name in
+    frameworks) project=$here mode=handler ;;
+    node) project=$here/../node/app mode=process ;;
+    *) project=$cli/builder/src/typescript/template mode=process ;;
+    esac
     inputs=$(cat "$0" "$project/package.json" "$cli/builder/src/typescript/adapter"/package*.json | cksum)
     if [ ! -d "$dir/cache" ] || [ ! -d "$dir/npm" ]; then rm -f "$dir"/inputs-*; fi
     [ "$(cat "$stamp" 2>/dev/null)" != "$inputs" ] || continue
     rm -rf "$work/project"
     cp -R "$project" "$work/project"
     {
-        grep -rh '^import .* from "wasi:' "$project/src" || true
+        grep -rh '^import .* from "wasi:' "$project" || true
         echo 'export default { fetch() {} };'
     } | sed 's/^import .* from/import/' >"$work/project/empty.js"
-    (cd "$work/project" && node "$cli/builder/src/typescript/adapter/build.mjs" empty.js)
+    (cd "$work/project" && EUSTON_MODE=$mode node "$cli/builder/src/typescript/adapter/build.mjs" empty.js)
     echo "$inputs" >"$stamp"
 done
 printf 'EUSTON_CACHE=%s\nnpm_config_cache=%s\n' "$EUSTON_CACHE" "$npm_config_cache" >"$dir/env"

@@ -15,10 +15,19 @@ function _utf8AllocateAndEncode(text) {
   return { ptr, len: bytes.length };
 }
 
+const $arguments = [];
+
 function $allocate(old, oldSize, alignment, size) {
   const pointer = $realloc(old, oldSize, alignment, size);
+  $arguments.push(pointer);
   dataView($memory);
   return pointer;
+}
+
+// The generated code never frees the strings and lists that it passes to the host.
+function $afterCall() {
+  while ($arguments.length > 0) $dealloc($arguments.pop());
+  dataView($memory);
 }
 `;
 
@@ -34,7 +43,7 @@ const EDITS = [
   // The view of the memory needs renewing only after an allocation, which a call to the host may make.
   [/dataView\(\$memory\)\./g, "dv."],
   [/\$realloc\(/g, "$$allocate("],
-  [/ret = \$import_.*;$/gm, "$& dataView($$memory);"],
+  [/^ *(ret = )?\$import_.*;$/gm, "$& $$afterCall();"],
 ];
 
 /** @param {string} source The generated bindings. */
@@ -43,5 +52,7 @@ export function editBindings(source) {
     if (source.search(pattern) < 0) throw new Error(`the generated bindings have no ${pattern}`);
     source = source.replace(pattern, replacement);
   }
-  return source + OVERRIDES;
+  // The generated code lacks the class of a resource without methods, such as a network or a terminal.
+  const classes = new Set(source.match(/(?<=Object\.create\()import_[\w$]+/g));
+  return source + [...classes].map((name) => (source.includes(`class ${name} `) ? "" : `\nclass ${name} {}`)).join("") + OVERRIDES;
 }

@@ -1,5 +1,5 @@
 // Turns a bundle into a component. It runs as a process of its own, because the engine's output goes to its standard output.
-// The argument is the toolchain's directory. The working directory has app.js and wit/, and gets app.wasm.
+// The arguments are the toolchain's directory and the mode. The working directory has app.js and wit/, and gets app.wasm.
 
 import { randomUUID } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
@@ -9,8 +9,9 @@ import { deserialize, serialize } from "node:v8";
 import { editBindings } from "./bindings.mjs";
 import { editEngine } from "./engine.mjs";
 import { digest } from "./install.mjs";
+import { addHooks, HOOK_BINDINGS } from "./process/hooks.mjs";
 
-const [toolchain, directory] = [process.argv[2], process.cwd()];
+const [toolchain, mode, directory] = [process.argv[2], process.argv[3], process.cwd()];
 const cache = join(toolchain, "cache");
 const { default: load } = await import(pathToFileURL(join(toolchain, "import.mjs")).href);
 // ComponentizeJS reads the WIT files through this shim, which has no directories by default.
@@ -18,10 +19,10 @@ const { default: load } = await import(pathToFileURL(join(toolchain, "import.mjs
 /** @type {typeof import("@bytecodealliance/componentize-js")} */
 const { componentize } = await load("@bytecodealliance/componentize-js");
 
-/** Adding a world's bindings to the engine takes most of a build's time, and depends only on the WIT files. @template T @param {() => T} splice @returns {T} */
-function cached(splice) {
+/** Adding a world's bindings to the engine takes most of a build's time, and depends only on it and the WIT files. @template T @param {Uint8Array} engine @param {() => T} splice @returns {T} */
+function cached(engine, splice) {
   const files = readdirSync("wit", { recursive: true, encoding: "utf8" }).filter((path) => path.endsWith(".wit"));
-  const path = join(cache, `engine-${digest(...files.sort().map((file) => readFileSync(join("wit", file))))}`);
+  const path = join(cache, `engine-${digest(engine, ...files.sort().map((file) => readFileSync(join("wit", file))))}`);
   if (existsSync(path)) return deserialize(readFileSync(path));
   const result = splice();
   mkdirSync(cache, { recursive: true });
@@ -33,16 +34,17 @@ function cached(splice) {
 
 const { splicer } = await load("./node_modules/@bytecodealliance/componentize-js/lib/spidermonkey-embedding-splicer.js");
 const { spliceBindings, stubWasi } = splicer;
-splicer.spliceBindings = (/** @type {unknown[]} */ ...args) => {
-  const result = cached(() => spliceBindings(...args));
-  return { ...result, jsBindings: editBindings(result.jsBindings) };
+splicer.spliceBindings = (/** @type {Buffer} */ original, /** @type {unknown[]} */ ...args) => {
+  const engine = mode === "process" ? addHooks(original) : original;
+  const result = cached(engine, () => spliceBindings(engine, ...args));
+  return { ...result, jsBindings: editBindings(result.jsBindings) + (mode === "process" ? HOOK_BINDINGS : "") };
 };
 splicer.stubWasi = (/** @type {Uint8Array} */ module, /** @type {unknown[]} */ ...args) => editEngine(module, (renamed) => stubWasi(renamed, ...args));
 
 try {
   // The snapshot tool keeps the compiled engine in this cache. The portable baseline interpreter is faster than the default one.
   const env = { XDG_CACHE_HOME: cache, ENABLE_PBL: "1" };
-  const { component } = await componentize({ sourcePath: join(directory, "app.js"), witPath: join(directory, "wit"), env });
+  const { component } = await componentize({ sourcePath: join(directory, "app.js"), witPath: join(directory, "wit"), env, disableFeatures: ["fetch-event"] });
   writeFileSync(join(directory, "app.wasm"), component);
 } catch (error) {
   process.stderr.write(String(/** @type {Error} */ (error).message));

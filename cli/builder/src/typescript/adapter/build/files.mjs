@@ -3,8 +3,11 @@
 import { closeSync, copyFileSync, existsSync, mkdirSync, openSync, readdirSync, readSync, statSync, utimesSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { warn } from "./report.mjs";
-import { imagePath } from "./rewrite.mjs";
+import { imagePath } from "./sources.mjs";
 
+export const OUTPUT = ".euston/build";
+/** Has the digest of what app.wasm was made from. */
+export const STAMP = ".euston/typescript-inputs";
 const LEFT_OUT = /^(\..*|node_modules|euston\.toml|.*\.(env|log)|env\..*|.*[.-]lock(b|\.json|\.yaml)?|.*-(wal|shm|journal))$/;
 /** Each container gets a copy. */
 const BYTES_ADVISED = 50 << 20;
@@ -36,12 +39,16 @@ function copy(path, target) {
   return size;
 }
 
-/** @param {string} output The build's directory. @param {Iterable<string>} packages The directories of those whose files the image needs. */
-export function copyFiles(output, packages) {
-  for (const name of ["tmp", "app"]) mkdirSync(join(output, "files", name), { recursive: true });
-  const bytes = projectFiles().reduce((sum, path) => sum + copy(path, join(output, "files", imagePath(path, true))), 0);
+/** @param {string[]} files */
+export function copyProject(files) {
+  for (const name of ["tmp", "app"]) mkdirSync(join(OUTPUT, "files", name), { recursive: true });
+  const bytes = files.reduce((sum, path) => sum + copy(path, join(OUTPUT, "files", imagePath(path, true))), 0);
   if (bytes > BYTES_ADVISED) warn(`the project's files have ${bytes >> 20} MiB, which each container copies; move those that it does not read out of the project`);
+}
+
+/** @param {Iterable<string>} packages The directories of those whose files the image needs. */
+export function copyPackages(packages) {
   for (const path of [...packages].flatMap((directory) => projectFiles(directory))) {
-    if (!/\.(map|md|ts)$|\/tests?\//.test(path)) copy(path, join(output, "shared", imagePath(path, false)));
+    if (!/\.(map|md|ts)$|\/tests?\//.test(path)) copy(path, join(OUTPUT, "shared", imagePath(path, false)));
   }
 }

@@ -22,6 +22,10 @@ export interface Host {
   execute(database: string, sql: string, parameters: Cell[]): { columns: string[]; rows: Cell[][] };
   /** The rows that the last statement changed, and the last inserted row's ID. */
   counters(database: string): [bigint, bigint];
+  /** Runs `action`, at once or after the transaction of a concurrent task that is in its way. */
+  whenUnlocked?<T>(database: string, action: () => T): T | Promise<T>;
+  /** Runs `action` as a task of its own, so that concurrent tasks stay outside its transaction. */
+  asTask?<T>(action: () => T): T;
   get(bucket: string, key: string): Uint8Array | undefined;
   set(bucket: string, key: string, value: Uint8Array): void;
   delete(bucket: string, key: string): void;
@@ -30,6 +34,8 @@ export interface Host {
   publish(event: CloudEvent): Promise<void>;
   waitUntil(work: Promise<unknown>): void;
 }
+
+const { whenUnlocked = <T>(_: string, action: () => T): T => action(), asTask = <T>(action: () => T): T => action() } = host;
 
 function narrow<T>(value: T): T | number {
   return typeof value === "bigint" && Number.isSafeInteger(Number(value)) ? Number(value) : value;
@@ -42,7 +48,7 @@ function toCell(value: unknown, index: number): Cell {
   throw new TypeError(`parameter ${index + 1} is ${value === undefined ? "undefined" : `of type ${typeof value}`}; use a string, number, bigint, boolean, Uint8Array or null`);
 }
 
-/** A SQLite database. The statements of a request share one connection, and its end rolls back an open transaction. */
+/** A SQLite database. A transaction belongs to the request that began it, and is rolled back if that leaves it open. */
 export class Database {
   readonly label: string;
 
@@ -68,8 +74,13 @@ export class Database {
     return { changes: Number(changes), lastInsertRowid: narrow(rowid) };
   }
 
-  /** Commits when `work` returns or its promise resolves, and rolls back otherwise. Transactions cannot nest or overlap. */
+  /** Commits when `work` returns or its promise resolves, and rolls back otherwise. Transactions cannot nest. An `async` function waits for other ones. */
   transaction<T>(work: () => T): T {
+    const run = (): T => this.#transaction(work);
+    return asTask(() => (work.constructor.name === "AsyncFunction" ? (whenUnlocked(this.label, run) as T) : run()));
+  }
+
+  #transaction<T>(work: () => T): T {
     const commit = <R>(result: R): R => (this.#execute("COMMIT", []), result);
     const rollBack = (error: unknown): never => {
       try {
@@ -90,7 +101,7 @@ export class Database {
 
   /** The driver for Drizzle: `drizzle(db.proxy)`, from `drizzle-orm/sqlite-proxy`. */
   readonly proxy = async (sql: string, parameters: unknown[], method: string): Promise<{ rows: unknown[] }> => {
-    const { rows } = this.#execute(sql, parameters);
+    const { rows } = await whenUnlocked(this.label, () => this.#execute(sql, parameters));
     return { rows: method === "get" ? (rows[0] as Cell[]) : rows };
   };
 }

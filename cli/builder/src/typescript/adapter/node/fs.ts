@@ -26,6 +26,13 @@ const CODES: Record<string, string> = {
 };
 let mounts: [Descriptor, string][] | undefined;
 
+/** Only a process has one. */
+export const standardInput: { readAll?: () => Buffer } = {};
+
+function isStandardInput(path: unknown): boolean {
+  return path === 0 || path === "/dev/stdin";
+}
+
 function absolute(path: Path): string {
   return resolve(path instanceof URL ? decodeURIComponent(path.pathname) : String(path));
 }
@@ -35,7 +42,7 @@ function optionsOf(given?: Options | BufferEncoding | null): Options {
 }
 
 /** Runs an operation in the mount that has the path, and gives its error Node.js's form. */
-function at<T>(path: Path, syscall: string, operation: (mount: Descriptor, relative: string) => T): T {
+export function at<T>(path: Path, syscall: string, operation: (mount: Descriptor, relative: string) => T): T {
   const full = absolute(path);
   try {
     // A container rarely has these, so a package such as dotenv can stay in the snapshot.
@@ -168,7 +175,7 @@ const calls = {
   mkdir,
   rm,
   readFile(path: Path, given?: Options | BufferEncoding): string | Buffer {
-    const [bytes, { encoding }] = [readRange(path, 0, Infinity), optionsOf(given)];
+    const [bytes, { encoding }] = [(isStandardInput(path) && standardInput.readAll?.()) || readRange(path, 0, Infinity), optionsOf(given)];
     return encoding ? bytes.toString(encoding) : bytes;
   },
   appendFile: (path: Path, data: string | Uint8Array, given?: Options | BufferEncoding): void => writeFile(path, data, { flag: "a", ...optionsOf(given) }),

@@ -2,7 +2,7 @@
 
 import { EventEmitter } from "node:events";
 import { Readable, Writable } from "node:stream";
-import { logUncaught } from "../runtime/loop.ts";
+import { logUncaught } from "#mode/loop.ts";
 import type { Chunks, HeaderList } from "../runtime/messages.ts";
 
 export type HeaderValue = string | number | readonly string[];
@@ -28,7 +28,7 @@ export class Socket extends EventEmitter {
   encrypted = false;
   remoteAddress: string | undefined;
 
-  setTimeout(): this {
+  setTimeout(_milliseconds?: number): this {
     return this;
   }
 
@@ -70,8 +70,11 @@ export class IncomingMessage extends Readable {
     super();
     this.socket = this.connection = socket;
     this._chunks = chunks;
-    this.rawHeaders = headers.flat();
-    for (const [name, value] of headers) {
+    this.rawHeaders = [];
+    for (let i = 0; i < headers.length; i++) {
+      const name = headers[i][0];
+      const value = headers[i][1];
+      this.rawHeaders.push(name, value);
       const earlier = Object.hasOwn(this.headers, name) ? this.headers[name] : undefined;
       if (name === "set-cookie") this.headers[name] = [...(earlier ?? []), value];
       else this.headers[name] = earlier === undefined ? value : `${earlier}${name === "cookie" ? ";" : ","} ${value}`;
@@ -85,6 +88,7 @@ export class IncomingMessage extends Readable {
         this.push(chunk ?? null);
       },
       (error: Error) => {
+        if (this.aborted) return;
         this.aborted = true;
         this.emit("aborted");
         this.destroy(this.listenerCount("error") > 0 ? error : undefined);
@@ -92,8 +96,9 @@ export class IncomingMessage extends Readable {
     ).catch(logUncaught);
   }
 
-  setTimeout(): this {
-    return this;
+  setTimeout(milliseconds: number, callback?: () => void): this {
+    this.socket.setTimeout(milliseconds);
+    return callback ? this.on("timeout", callback) : this;
   }
 }
 

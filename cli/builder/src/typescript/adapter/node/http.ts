@@ -1,11 +1,13 @@
 // `node:http` and `node:https`, with a client on the host's outgoing requests.
 
-import type { RequestOptions } from "node:http";
+import type { Agent, RequestOptions } from "node:http";
+import { PassThrough } from "node:stream";
 import upstream from "unenv/node/http";
-import { send } from "../runtime/fetch.ts";
-import { guarded } from "../runtime/loop.ts";
+import { agentsFor, BUFFERED_BYTES_MAX, send } from "#mode/outgoing.ts";
+import type { Content } from "../runtime/messages.ts";
+import { guarded } from "#mode/loop.ts";
 import { type Done, IncomingMessage, OutgoingMessage, Socket, validateHeaderName, validateHeaderValue } from "./http-message.ts";
-import { Server, ServerResponse } from "./http-server.ts";
+import { Server, ServerResponse } from "#mode/node/http-server.ts";
 
 function toUrl(protocol: string, given: string | URL | undefined, options: RequestOptions): URL {
   const base = new URL(given ?? `${options.protocol ?? protocol}//localhost`);
@@ -17,21 +19,25 @@ function toUrl(protocol: string, given: string | URL | undefined, options: Reque
   return new URL(`${base.protocol}//${host}:${options.port ?? base.port}${path}`);
 }
 
-/** Sends its body when that is complete. */
+/** Sends its body when that is complete or large. */
 class ClientRequest extends OutgoingMessage {
   readonly method: string;
   readonly socket = new Socket();
   readonly #url: URL;
   readonly #chunks: Uint8Array[] = [];
   readonly #abort = new AbortController();
+  readonly #options: RequestOptions;
+  #size = 0;
+  #stream: PassThrough | undefined;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(protocol: string, args: unknown[]) {
+  constructor(protocol: string, globalAgent: unknown, args: unknown[]) {
     super({ autoDestroy: false });
     const given = typeof args[0] === "string" || args[0] instanceof URL ? (args.shift() as string | URL) : undefined;
     const options = (args.find((argument) => typeof argument === "object") ?? {}) as RequestOptions;
     const callback = args.find((argument) => typeof argument === "function");
     this.#url = toUrl(protocol, given, options);
+    this.#options = { ...options, agent: options.agent ?? (globalAgent as Agent) };
     this.method = (options.method ?? "GET").toUpperCase();
     for (const [name, value] of Object.entries(options.headers ?? {})) this.setHeader(name, value as string);
     if (options.auth) this.setHeader("authorization", `Basic ${Buffer.from(options.auth).toString("base64")}`);
@@ -42,13 +48,24 @@ class ClientRequest extends OutgoingMessage {
   }
 
   override _write(chunk: Uint8Array, _: string, done: Done): void {
+    if (this.#stream) return void this.#stream.write(chunk, done);
     this.#chunks.push(chunk);
-    done();
+    this.#size += chunk.length;
+    if (this.#size <= BUFFERED_BYTES_MAX) return done();
+    const stream = (this.#stream = new PassThrough());
+    const chunks = stream[Symbol.asyncIterator]();
+    stream.write(Buffer.concat(this.#chunks.splice(0)), done);
+    this.#send({ read: async () => (await chunks.next()).value as Uint8Array | undefined, cancel() {} });
   }
 
   override _final(done: Done): void {
-    const body = this.#chunks.length > 0 ? Buffer.concat(this.#chunks) : null;
-    send(this.method, this.#url, new Headers(this._headerList()), body, this.#abort.signal).then(
+    if (this.#stream) this.#stream.end();
+    else this.#send(this.#chunks.length > 0 ? Buffer.concat(this.#chunks) : null);
+    done();
+  }
+
+  #send(body: Content): void {
+    send(this.method, this.#url, new Headers(this._headerList()), body, this.#abort.signal, this.#options).then(
       ({ status, headers, body: chunks }) => {
         clearTimeout(this.#timer);
         const response = Object.assign(new IncomingMessage(this.socket, headers, chunks), { req: this, statusCode: status, statusMessage: upstream.STATUS_CODES[status] });
@@ -57,7 +74,6 @@ class ClientRequest extends OutgoingMessage {
       },
       (error: Error) => this.destroy(error),
     );
-    done();
   }
 
   override _destroy(error: Error | null, done: Done): void {
@@ -83,8 +99,9 @@ class ClientRequest extends OutgoingMessage {
 }
 
 export function withProtocol(protocol: string): object {
-  return {
+  const module: Record<string, unknown> = {
     ...upstream,
+    ...agentsFor(protocol),
     ClientRequest,
     IncomingMessage,
     OutgoingMessage,
@@ -93,7 +110,8 @@ export function withProtocol(protocol: string): object {
     validateHeaderName,
     validateHeaderValue,
     createServer: (...args: unknown[]) => new Server(...args),
-    request: (...args: unknown[]) => new ClientRequest(protocol, args),
-    get: (...args: unknown[]) => new ClientRequest(protocol, args).end(),
+    request: (...args: unknown[]) => new ClientRequest(protocol, module.globalAgent, args),
+    get: (...args: unknown[]) => new ClientRequest(protocol, module.globalAgent, args).end(),
   };
+  return module;
 }

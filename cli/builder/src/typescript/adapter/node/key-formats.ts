@@ -31,12 +31,12 @@ export type EcKey = { type: "ec"; curve: Curve; point: Uint8Array };
 export type PublicKey = RsaKey | EcKey;
 export type Parsed = { key: PublicKey; isPrivate: boolean };
 
-function content(tag: number, element: Uint8Array = new Uint8Array()): Uint8Array {
+export function content(tag: number, element: Uint8Array = new Uint8Array()): Uint8Array {
   return DER._tlv.decode(tag, element).v;
 }
 
 /** The members of a sequence. Each starts at its tag. */
-function members(sequence: Uint8Array): Uint8Array[] {
+export function members(sequence: Uint8Array): Uint8Array[] {
   const found = [];
   for (let rest = content(SEQUENCE, sequence); rest.length > 0; rest = DER._tlv.decode(rest[0], rest).l) found.push(rest);
   return found;

@@ -2,10 +2,9 @@
 
 import { EventEmitter } from "events";
 import { watchedVariables } from "../runtime/environment.ts";
-import { guarded, now } from "../runtime/loop.ts";
+import { nextTick, now } from "#mode/loop.ts";
 
 const VERSION = "22.14.0";
-const resolved = Promise.resolve();
 
 function output(fd: number, level: "log" | "error"): object {
   const write = (chunk: string | Uint8Array, ...rest: unknown[]): boolean => {
@@ -42,7 +41,7 @@ const process = Object.assign(new EventEmitter(), {
   memoryUsage: () => ({ rss: 0, heapTotal: 0, heapUsed: 0, external: 0, arrayBuffers: 0 }),
   cwd: (): string => "/app",
   umask: (): number => 0o22,
-  nextTick: (callback: (...args: never[]) => unknown, ...args: unknown[]): void => void resolved.then(() => guarded(callback, ...args)),
+  nextTick,
   emitWarning: (warning: unknown): void => console.warn(`Warning: ${String(warning)}`),
   exit(code = 0): never {
     throw new Error(`the application called process.exit(${code})`);

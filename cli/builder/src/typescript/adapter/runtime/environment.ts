@@ -52,6 +52,12 @@ export function wasUsedInBuild(name: string): boolean {
   return false;
 }
 
+/** Whether a variable that was used during the build now has another value. */
+export function differsFromBuild(): boolean {
+  for (const name of used.names) if (!(name in Object.prototype) && variables[name] !== DEFAULTS[name]) return true;
+  return used.patterns.size > 0 && Object.keys(variables).some((name) => !(name in DEFAULTS) && wasUsedInBuild(name));
+}
+
 /** Undoes the top level's assignments. */
 export function resetVariables(): void {
   for (const name of Object.keys(variables)) delete variables[name];

@@ -3,10 +3,10 @@
 import "./stack.ts";
 import { Buffer } from "../node/buffer.ts";
 import process from "../node/process.ts";
-import { fromFetch, listen } from "./exchange.ts";
+import { fromFetch, listen } from "#mode/exchange.ts";
 import { fetch } from "./fetch.ts";
 import { formatWithOptions } from "./inspect.ts";
-import { clearTimer, engineTask, guarded, logUncaught, now, Timer } from "./loop.ts";
+import { engineTask, now } from "#mode/loop.ts";
 import { once, Request, Response, toStream } from "./messages.ts";
 import "./random.ts";
 import { build } from "./snapshot.ts";
@@ -22,11 +22,6 @@ for (const level of ["log", "info", "debug", "warn", "error"] as const) {
     if (build.isRunning) build.output.push(text);
     else write(text);
   };
-}
-
-function timer(callback: Callback, delay: unknown, args: unknown[], repeats: boolean): Timer {
-  if (typeof callback !== "function") throw new TypeError("a timer's callback must be a function");
-  return new Timer(() => guarded(callback, ...args), delay, repeats);
 }
 
 /** A stream of text from a stream of bytes. */
@@ -56,6 +51,10 @@ class TextEncoderStream {
   }
 }
 
+export function defineGlobals(values: object): void {
+  for (const [name, value] of Object.entries(values)) Object.defineProperty(globalThis, name, { value, writable: true, configurable: true });
+}
+
 const addEngineListener = globalThis.addEventListener.bind(globalThis);
 
 const globals = {
@@ -67,31 +66,16 @@ const globals = {
   Response,
   TextDecoderStream,
   TextEncoderStream,
-  setTimeout: (callback: Callback, delay?: number, ...args: unknown[]) => timer(callback, delay, args, false),
-  setInterval: (callback: Callback, delay?: number, ...args: unknown[]) => timer(callback, delay, args, true),
-  setImmediate: (callback: Callback, ...args: unknown[]) => timer(callback, 0, args, false),
-  clearTimeout: clearTimer,
-  clearInterval: clearTimer,
-  clearImmediate: clearTimer,
-  queueMicrotask: (callback: Callback) => process.nextTick(callback),
   addEventListener(type: string, listener: Callback): void {
     if (type !== "fetch") return addEngineListener(type, listener);
     listen(fromFetch((request, _, context) => new Promise((respondWith) => listener({ ...context, request, respondWith }))));
   },
-  /** The build wraps each call whose result the project discards, because the engine does not report unhandled rejections. */
-  eustonDiscard: (result: unknown) => void (result instanceof Promise && result.catch(logUncaught)),
 };
-for (const [name, value] of Object.entries(globals)) Object.defineProperty(globalThis, name, { value, writable: true, configurable: true });
+defineGlobals(globals);
 // Its getter throws without a fetch event, and packages take it as a sign of a browser.
 Reflect.deleteProperty(globalThis, "location");
 
 performance.now = now;
-
-AbortSignal.timeout = (delay: number): AbortSignal => {
-  const controller = new AbortController();
-  timer(() => controller.abort(new DOMException("The operation timed out", "TimeoutError")), delay, [], false).unref();
-  return controller.signal;
-};
 
 URL.canParse ??= (url: string | URL, base?: string | URL): boolean => {
   try {

@@ -1,7 +1,7 @@
 // Request and Response. Unlike the engine's, they can be cloned and keep the Host header, and they create headers and streams only on demand.
 
 import { getMultipartBoundary, parseMultipart } from "@remix-run/multipart-parser";
-import { engineTask } from "./loop.ts";
+import { engineTask } from "#mode/loop.ts";
 
 export type HeaderList = [string, string][];
 

@@ -1,6 +1,6 @@
 // Stack traces in V8's format, which packages print and parse, with source files and lines.
 
-import { settings } from "./settings.ts";
+import { locate } from "#mode/positions.ts";
 
 export interface Frame {
   name: string;
@@ -11,16 +11,13 @@ export interface Frame {
 const ADAPTER = "euston:";
 const FRAMES_MAX = 20;
 const engineStack = Object.getOwnPropertyDescriptor(Error.prototype, "stack")?.get as (this: unknown) => string;
-let lines: string[] | undefined;
 
-/** The frames of an error that belong to the bundle, innermost first. */
+/** The frames of an error that have a known script, innermost first. */
 export function framesOf(error: unknown): Frame[] {
-  lines ??= settings.lines.split("\n");
   const frames: Frame[] = [];
-  for (const [, name, line, column] of engineStack.call(error).matchAll(/^(?:[\w ]+\*)?(.*)@app\.js:(\d+):(\d+)$/gm)) {
-    const segments = (lines[Number(line) - 1] ?? "").split(" ").map((segment) => segment.split(",").map(Number));
-    const [, source, original] = segments.findLast(([start]) => start < Number(column)) ?? segments[0];
-    frames.push({ name, file: settings.sources[source] ?? ADAPTER, line: original ?? 0 });
+  for (const [, name, script, line, column] of engineStack.call(error).matchAll(/^(?:[\w ]+\*)?(.*?)(?<!\/)@(.*):(\d+):(\d+)$/gm)) {
+    const position = locate(script, Number(line), Number(column));
+    if (position) frames.push({ name, file: position.file ?? ADAPTER, line: position.line ?? 0 });
   }
   return frames;
 }

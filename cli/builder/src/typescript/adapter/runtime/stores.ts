@@ -1,50 +1,19 @@
-// The module `euston` in a sandbox. Each request has its own connections.
+// The module `euston` in a sandbox.
 
-import { Connection, type Value } from "spin:sqlite/sqlite@3.0.0";
+import type { Value } from "spin:sqlite/sqlite@3.0.0";
 import { increment } from "wasi:keyvalue/atomics@0.2.0-draft2";
 import { type Bucket, open } from "wasi:keyvalue/store@0.2.0-draft2";
 import type { Cell, Host } from "../euston/index.ts";
-import { waitUntil } from "./exchange.ts";
-import { atEnd, needRequest } from "./loop.ts";
-import { payloadOf } from "./wire.ts";
+import { connectionOf, execute, scheduler } from "#mode/database.ts";
+import { waitUntil } from "#mode/exchange.ts";
+import { atEnd, needRequest } from "#mode/loop.ts";
+import { callHost } from "./wire.ts";
 
-const connections = new Map<string, { connection: Connection; mayHaveTransaction: boolean }>();
 const buckets = new Map<string, Bucket>();
-
-/** Turns the host's error into one with a message and the caller's stack. */
-function call<T>(subject: string, action: () => T): T {
-  try {
-    return action();
-  } catch (error) {
-    const payload = payloadOf(error);
-    throw payload ? new Error(`${subject}: ${String(payload.val ?? payload.tag)}`) : error;
-  }
-}
-
-function connect(database: string): { connection: Connection; mayHaveTransaction: boolean } {
-  needRequest("the database");
-  const known = connections.get(database);
-  if (known) return known;
-  const state = { connection: call(`cannot open the database ${database}`, () => Connection.open(database)), mayHaveTransaction: false };
-  connections.set(database, state);
-  atEnd(() => {
-    connections.delete(database);
-    try {
-      if (!state.mayHaveTransaction) return;
-      state.connection.execute("ROLLBACK", []);
-      console.warn("A transaction was still open at the end of its request, and was rolled back.");
-    } catch {
-      // None was open.
-    } finally {
-      state.connection[Symbol.dispose]();
-    }
-  });
-  return state;
-}
 
 function withBucket<T>(name: string, action: (bucket: Bucket) => T): T {
   needRequest("the key-value store");
-  return call(`bucket ${name}`, () => {
+  return callHost(`bucket ${name}`, () => {
     const bucket = buckets.get(name) ?? open(name);
     if (!buckets.has(name)) atEnd(() => void (buckets.delete(name), bucket[Symbol.dispose]()));
     buckets.set(name, bucket);
@@ -60,14 +29,13 @@ function toValue(cell: Cell): Value {
 }
 
 export const host: Host = {
+  ...scheduler,
   execute(database, sql, parameters) {
-    const state = connect(database);
-    const { columns, rows } = call("SQLite", () => state.connection.execute(sql, parameters.map(toValue)));
-    state.mayHaveTransaction = !/^(COMMIT|ROLLBACK)$/i.test(sql) && (state.mayHaveTransaction || /\b(BEGIN|SAVEPOINT)\b/i.test(sql));
+    const { columns, rows } = execute(database, sql, parameters.map(toValue));
     return { columns, rows: rows.map(({ values }) => values.map((value) => (value.tag === "null" ? null : value.val))) };
   },
   counters(database) {
-    const { connection } = connect(database);
+    const connection = connectionOf(database);
     return [connection.changes(), BigInt.asIntN(64, connection.lastInsertRowid())];
   },
   get: (name, key) => withBucket(name, (bucket) => bucket.get(key)),

@@ -3,7 +3,7 @@
 import { Fields, type IncomingBody, OutgoingBody } from "wasi:http/types@0.2.12";
 import type { InputStream, OutputStream } from "wasi:io/streams@0.2.12";
 import type { Pollable } from "wasi:io/poll@0.2.12";
-import { atEnd, whenReady } from "./loop.ts";
+import { atEnd, whenReady } from "#mode/loop.ts";
 import type { Chunks, HeaderList } from "./messages.ts";
 
 const READ_BYTES = 65_536n;
@@ -14,6 +14,16 @@ const encoder = new TextEncoder();
 /** The host's error, such as `{ tag: "closed" }`. */
 export function payloadOf(error: unknown): { tag: string; val?: unknown } | undefined {
   return (error as { payload?: { tag: string } } | undefined)?.payload;
+}
+
+/** Turns the host's error into one with a message and the caller's stack. */
+export function callHost<T>(subject: string, action: () => T): T {
+  try {
+    return action();
+  } catch (error) {
+    const payload = payloadOf(error);
+    throw payload ? new Error(`${subject}: ${String(payload.val ?? payload.tag)}`) : error;
+  }
 }
 
 function latin1(text: string): Uint8Array {

@@ -9,10 +9,10 @@ import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { parseSync } from "oxc-parser";
 import rewritePattern from "regexpu-core";
-import { packageLoaders } from "../build/bundle.mjs";
+import { packageLoaders } from "../build/handler/bundle.mjs";
 import { projectFiles } from "../build/files.mjs";
 import { ADAPTER } from "../build/install.mjs";
-import { rewrite } from "../build/rewrite.mjs";
+import { rewrite } from "../build/handler/rewrite.mjs";
 
 function project(context, files) {
   const directory = mkdtempSync(join(tmpdir(), "euston-typescript-"));
@@ -24,7 +24,7 @@ function project(context, files) {
   return directory;
 }
 
-for (const [files, expected] of [
+for (const [files, expected, mode = "handler"] of [
   [{}, /^error: the entry file app.ts does not exist/],
   [{ "app.ts": "\nconst a: = 1;" }, /^error: app.ts:2: /],
   [{ "app.ts": '\nimport "missing";' }, /^error: app.ts:2: Could not resolve "missing"/],
@@ -33,9 +33,12 @@ for (const [files, expected] of [
   [{ "app.ts": 'import "./fast.node";', "fast.node": "" }, /^error: app.ts:1: fast.node is compiled code/],
   [{ "app.ts": 'import "spin:redis/redis@3.0.0";' }, /^error: .* "package spin:redis@3.0.0;" into wit\//],
   [{ "app.ts": "", "package.json": "{" }, /^error: package.json is not valid JSON/],
+  [{ "app.ts": 'import "./b";', "b.js": "\nlet a, a;" }, /^error: b.js:2: /, "process"],
+  [{ "app.ts": 'type A = 1;\nimport "missing";' }, /^error: app.ts:2: Cannot find module 'missing'/, "process"],
+  [{ "app.ts": 'import { a } from "./b.js"; a();', "b.ts": "export const b = 1;" }, /^error: app.ts:1: .\/b.js has no export named a/, "process"],
 ]) {
   test(`the build fails with ${expected}`, (context) => {
-    const { status, stderr } = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.ts"], { cwd: project(context, files), encoding: "utf8", timeout: 120_000 });
+    const { status, stderr } = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.ts"], { cwd: project(context, files), env: { ...process.env, EUSTON_MODE: mode }, encoding: "utf8", timeout: 120_000 });
     assert.match(stderr, expected);
     assert.equal(status, 1);
   });

@@ -7,6 +7,7 @@ adapter=$root/cli/builder/src/typescript/adapter
 template=$root/cli/builder/src/typescript/template
 export EUSTON_CACHE="${EUSTON_CACHE:-$root/target/tools/frameworks/typescript/cache}"
 export npm_config_cache="$root/target/tools/frameworks/typescript/npm" npm_config_update_notifier=false
+{ head -n 1 "$adapter/process/process.wit" && grep -Ev '^ *(///|$)' "$root/node/sandbox/wit/process.wit"; } | diff "$adapter/process/process.wit" -
 # The checks run in a project from the template, so that imports find its packages and the toolchain's.
 project=$root/target/tools/typescript-check
 mkdir -p "$project/.euston"
@@ -24,10 +25,11 @@ npm test --silent
 ln -s "$toolchain/node_modules" .euston/typescript/node_modules
 cd .euston/typescript
 node --input-type=module -e '
-    import { writeWit } from "./build/snapshot.mjs";
-    writeWit("wit", process.argv[1], []);' "$toolchain"
+    import { writeWit } from "./build/world.mjs";
+    writeWit("wit", process.argv[1], process.argv[2].split("\n"), "process");' "$toolchain" "$(grep -rhoE '(wasi|euston):[a-z/-]+@[0-9.]+"' process | tr -d '"' | sort -u)"
 node_modules/.bin/jco guest-types wit --quiet --out-dir types
 "$project/node_modules/.bin/tsc" --project tests
+"$project/node_modules/.bin/tsc" --project tests/tsconfig.process.json
 cd "$project"
 node --test .euston/typescript/tests/*.test.mjs
 node_modules/.bin/tsx --test .euston/typescript/tests/*.test.ts

@@ -1,0 +1,138 @@
+// Bundles the project, its packages and the adapter's runtime into one module.
+
+import { readFileSync } from "node:fs";
+import { extname, join, relative, resolve } from "node:path";
+import { ADAPTER, readManifest } from "../install.mjs";
+import { ABORT_CONTROLLER, builtinSource, isPlainHonoServer, modePlugin, VIEW_ENGINES, whyUnsupported } from "../modules.mjs";
+import { BuildError, warn } from "../report.mjs";
+import { describe, INTERFACE, isOwn, LOADERS, OWN_LOCATION, RESOLUTION } from "../sources.mjs";
+import { openFactory } from "./factory.mjs";
+import { rewrite } from "./rewrite.mjs";
+
+/** @typedef {import("esbuild").Metafile["inputs"]} Inputs */
+/** @typedef {{ code: string, sources: string[], lines: string, inputs: Inputs, interfaces: string[], readers: Set<string> }} Bundle `readers` are the directories of packages that may read their own files. */
+
+/** The module that refers to the entry file and the view engines. */
+const APPLICATION = "euston:application";
+
+/** A dynamic import makes the bundler wrap each module in a function, which can run during the build or in a sandbox. @param {string} entry */
+function applicationSource(entry) {
+  const engines = VIEW_ENGINES.filter((name) => name in (readManifest().dependencies ?? {}));
+  return `eustonApplication = { load: () => import(${JSON.stringify(entry)}), named: { ${engines.map((name) => `${name}: () => require("${name}")`).join(", ")} } };`;
+}
+
+/** @param {string} entry @param {string} toolchain @param {import("./rewrite.mjs").Tools} tools @param {Set<string>} readers @returns {import("esbuild").Plugin} */
+function plugin(entry, toolchain, tools, readers) {
+  return {
+    name: "euston",
+    setup(build) {
+      build.onResolve({ filter: /^[^./#]|\.(node|wasm)$/ }, async ({ path, importer, namespace, kind, resolveDir, pluginData }) => {
+        if (pluginData === "plain") return undefined;
+        if (path === APPLICATION) return { path: "application", namespace: "euston" };
+        if (INTERFACE.test(path)) return { path, external: true };
+        const builtin = builtinSource(path, "handler");
+        if (builtin) {
+          const isUseless = isOwn(importer) && namespace === "file" && /^(child_process|worker_threads|dgram|http2)$/.test(builtin.name);
+          return { path: builtin.name, namespace: "node", warnings: isUseless ? [{ text: `the functions of ${path} fail in a sandbox` }] : [] };
+        }
+        if (path === "euston") return { path: join(ADAPTER, "euston/index.ts") };
+        if (isPlainHonoServer(path, importer)) return { path: join(ADAPTER, "handler/node/hono-server.ts") };
+        if (path === "abort-controller") return { path, namespace: "global" };
+
+        const isAdapter = namespace === "node" || importer.startsWith(ADAPTER);
+        const found = await build.resolve(path, { importer, kind, resolveDir: isAdapter ? toolchain : resolveDir, pluginData: "plain" });
+        const reason = whyUnsupported(path, found.path, "handler");
+        if (!reason && found.errors.length === 0) return found;
+        if (namespace === "file" && isOwn(importer)) return reason ? { errors: [{ text: reason }] } : undefined;
+        // Packages often load others that are optional, so this fails only if it runs.
+        return { path: reason ?? `Cannot find module '${path}'`, namespace: "unavailable" };
+      });
+      build.onLoad({ filter: /^/, namespace: "euston" }, () => ({ contents: applicationSource(entry), resolveDir: process.cwd() }));
+      build.onLoad({ filter: /^/, namespace: "node" }, ({ path }) => ({ contents: builtinSource(path, "handler")?.source, resolveDir: ADAPTER }));
+      build.onLoad({ filter: /^/, namespace: "global" }, () => ({ contents: ABORT_CONTROLLER }));
+      build.onLoad({ filter: /^/, namespace: "unavailable" }, ({ path }) => ({
+        contents: `module.exports = {}; throw Object.assign(new Error(${JSON.stringify(path)}), { code: "MODULE_NOT_FOUND" });`,
+      }));
+      build.onLoad({ filter: /^/, namespace: "file" }, ({ path }) => {
+        const loader = LOADERS[extname(path)];
+        if (!loader || path.startsWith(ADAPTER)) return undefined;
+        const file = { path: relative(".", path), isOwn: isOwn(path), isEntry: path === entry };
+        const text = readFileSync(path, "utf8");
+        const root = /^(.*\/)?node_modules\/(@[^/]+\/)?[^/]+/.exec(file.path)?.[0];
+        if (root && !path.startsWith(toolchain) && OWN_LOCATION.test(text)) readers.add(root);
+        return { contents: rewrite(text, file, tools), loader };
+      });
+    },
+  };
+}
+
+/** The table that handler/positions.ts reads. @param {number[][][]} mappings */
+function lineTable(mappings) {
+  const isNewLine = (/** @type {number[]} */ segment, /** @type {number} */ index, /** @type {number[][]} */ all) => segment[2] !== all[index - 1]?.[2];
+  return mappings.map((segments) => segments.filter(isNewLine).map(([column, source, line]) => `${column},${source},${line + 1}`).join(" "));
+}
+
+/** @param {string} entry An absolute path without links. @param {string} toolchain @param {(name: string) => Promise<any>} load @returns {Promise<Bundle>} */
+export async function bundle(entry, toolchain, load) {
+  /** @type {[typeof import("esbuild"), typeof import("oxc-parser"), typeof import("regexpu-core"), typeof import("@jridgewell/sourcemap-codec")]} */
+  const [esbuild, oxc, regexpu, codec] = await Promise.all([load("esbuild"), load("oxc-parser"), load("regexpu-core"), load("@jridgewell/sourcemap-codec")]);
+  const contents = `
+    import { prepare } from ${JSON.stringify(join(ADAPTER, "handler/main.ts"))};
+    export { incomingHandler } from ${JSON.stringify(join(ADAPTER, "handler/main.ts"))};
+    import "${APPLICATION}";
+    await prepare();`;
+  /** @type {Set<string>} */
+  const readers = new Set();
+  const result = await esbuild
+    .build({
+      stdin: { contents, resolveDir: process.cwd() },
+      plugins: [modePlugin("handler"), plugin(entry, toolchain, { parse: oxc.parseSync, rewritePattern: regexpu.default }, readers)],
+      bundle: true,
+      format: "esm",
+      target: "es2023",
+      ...RESOLUTION,
+      loader: { ".html": "text", ".txt": "text", ".sql": "text" },
+      outfile: "app.js",
+      sourcemap: "external",
+      sourcesContent: false,
+      legalComments: "none",
+      metafile: true,
+      write: false,
+      logLevel: "silent",
+      logOverride: { "unsupported-require-call": "warning", "unsupported-dynamic-import": "warning" },
+    })
+    .catch((/** @type {import("esbuild").BuildFailure} */ failure) => {
+      throw failure.errors ? new BuildError(failure.errors.slice(0, 10).map(describe).join("\nerror: ")) : failure;
+    });
+  for (const message of result.warnings) if (message.location && isOwn(message.location.file)) warn(describe(message));
+
+  const [map, code] = result.outputFiles.map(({ text }) => text);
+  const { sources, mappings } = /** @type {{ sources: string[], mappings: string }} */ (JSON.parse(map));
+  const isAdapter = (/** @type {string} */ path) => /^[\w-]+:|^</.test(path) || [ADAPTER, toolchain].some((root) => resolve(path).startsWith(root));
+  const imports = result.metafile.outputs["app.js"].imports.map(({ path }) => path);
+  // A module that throws must do so for each instance of its importer.
+  const isMoved = new Map(Object.keys(result.metafile.inputs).map((path) => [path, path === APPLICATION || path.startsWith("unavailable:") || !isAdapter(path)]));
+  const statements = oxc.parseSync("app.mjs", code).module.staticImports.map(({ start, end }) => [start, end]);
+  return {
+    ...openFactory(code, lineTable(codec.decode(mappings)), isMoved, statements),
+    sources: sources.map(decodeURI).map((path) => (isAdapter(path) ? "euston:" : path)),
+    inputs: result.metafile.inputs,
+    readers,
+    interfaces: [...new Set(imports.filter((path) => INTERFACE.test(path)))],
+  };
+}
+
+/**
+ * The names of the bundler's functions that load the project's packages, without the packages that depend on an excluded module.
+ * @param {Pick<Bundle, "code" | "inputs">} bundled @param {(string | undefined)[]} excluded
+ */
+export function packageLoaders({ code, inputs }, excluded) {
+  const affected = new Set(excluded);
+  for (const path of affected) {
+    for (const [importer, { imports }] of Object.entries(inputs)) if (imports.some((one) => one.path === path)) affected.add(importer);
+  }
+  const loaders = new Map([...code.matchAll(/^var ([\w$]+) = __(?:esm|commonJS)\(\{\n\s+(?:async )?"(.+)"\(/gm)].map(([, name, path]) => [path, name]));
+  const imports = Object.entries(inputs).flatMap(([path, input]) => (isOwn(path) ? input.imports : []));
+  const packages = imports.filter(({ path, kind }) => kind !== "dynamic-import" && !isOwn(path) && !affected.has(path));
+  return [...new Set(packages.flatMap(({ path }) => loaders.get(path) ?? []))];
+}

@@ -1,0 +1,36 @@
+// Builds a handler: one component with the project and its packages.
+
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { copyPackages, copyProject, OUTPUT, projectFiles, STAMP } from "../files.mjs";
+import { ADAPTER, digest, readIfPresent } from "../install.mjs";
+import { say } from "../report.mjs";
+import { writeWit } from "../world.mjs";
+import { bundle } from "./bundle.mjs";
+import { snapshot } from "./snapshot.mjs";
+
+/** @param {string} entry @param {string} toolchain @param {(name: string) => Promise<any>} load @param {string[]} variables */
+export async function buildHandler(entry, toolchain, load, variables) {
+  const bundled = await bundle(realpathSync(entry), toolchain, load);
+
+  mkdirSync(OUTPUT, { recursive: true });
+  const work = resolve(mkdtempSync(".euston/typescript-work-"));
+  try {
+    const wit = writeWit(join(work, "wit"), toolchain, bundled.interfaces, "handler");
+    const scripts = ["host.wit", "build/component.mjs", "build/bindings.mjs", "build/engine.mjs", "build/handler/factory.mjs", "build/handler/snapshot.mjs", "build/world.mjs"].map((name) => readFileSync(join(ADAPTER, name)));
+    const inputs = digest(bundled.code, bundled.lines, variables.join(), toolchain, ...wit, ...scripts);
+    if (readIfPresent(STAMP) !== inputs || !existsSync(join(OUTPUT, "app.wasm"))) {
+      say(`compiling ${entry}`);
+      snapshot(work, toolchain, bundled, variables);
+      rmSync(STAMP, { force: true });
+      renameSync(join(work, "app.wasm"), join(OUTPUT, "app.wasm"));
+      writeFileSync(STAMP, inputs);
+    }
+  } finally {
+    rmSync(work, { recursive: true });
+  }
+  for (const name of ["files", "shared"]) rmSync(join(OUTPUT, name), { recursive: true, force: true });
+  if (!("node:fs" in bundled.inputs)) return;
+  copyProject(projectFiles());
+  copyPackages(bundled.readers);
+}

@@ -1,0 +1,111 @@
+// Turns one source file into a function for process/modules.ts.
+
+import { extname } from "node:path";
+import { BuildError } from "../report.mjs";
+import { describe, expandProperties, isOwn, LOADERS } from "../sources.mjs";
+import { linkModule } from "./esm.mjs";
+import { analyse } from "./syntax.mjs";
+
+/** @typedef {{ esbuild: typeof import("esbuild"), oxc: typeof import("oxc-parser"), rewritePattern: typeof import("regexpu-core").default, codec: typeof import("@jridgewell/sourcemap-codec") }} Tools */
+/** @typedef {{ specifier: string, kind: import("./syntax.mjs").ImportKind, line: number, isEager: boolean, members: string[] }} Import */
+/**
+ * @typedef {object} Compiled
+ * @property {string} code A function expression.
+ * @property {string} lines The source line of each of its lines, separated by commas. Empty if they are the same.
+ * @property {"script" | "module" | "async"} format
+ * @property {boolean} isStrict
+ * @property {Import[]} imports
+ * @property {string[]} [exported] The exports of an ES module, if they are known.
+ * @property {boolean} [readsFiles] It refers to its own location.
+ * @property {boolean} [needsSockets]
+ * @property {{ fetch: boolean, listen: boolean }} [startsServer] See process/catalogue.ts.
+ */
+
+const START = "(function(exports,require,module,__filename,__dirname,$euston){";
+const TEXT_FILES = [".html", ".txt", ".sql"];
+/** A file needs sockets if it imports one of these modules, and has one of these names. Express imports `net` only for `isIP`. @type {Map<string, string[]>} */
+const SOCKET_NAMES = new Map([
+  ["net", ["connect", "createConnection", "Socket"]],
+  ["http", ["createConnection"]],
+  ["https", ["createConnection", "ca", "cert", "rejectUnauthorized", "checkServerIdentity", "secureContext", "servername", "minVersion", "maxVersion", "lookup"]],
+]);
+
+/** Removes types and JSX, and renames variables that hide others. @param {string} path @param {string} text @param {Tools} tools */
+async function transpile(path, text, { esbuild, codec }) {
+  const loader = LOADERS[extname(path)] ?? "js";
+  const options = /** @type {const} */ ({ target: "es2023", sourcemap: "external", sourcesContent: false, legalComments: "none", logLevel: "silent" });
+  try {
+    // Only a build reads tsconfig.json.
+    const built = loader === "js" ? undefined : await esbuild.build({ ...options, entryPoints: [`./${path}`], absWorkingDir: process.cwd(), outfile: ".euston/module.js", write: false });
+    const { map, code } = built ? { map: built.outputFiles[0].text, code: built.outputFiles[1].text } : await esbuild.transform(text, { ...options, sourcefile: path });
+    return { text: code, lines: codec.decode(JSON.parse(map).mappings).map((segments) => (segments[0]?.[2] ?? -1) + 1) };
+  } catch (error) {
+    const { errors } = /** @type {import("esbuild").BuildFailure} */ (error);
+    throw errors ? new BuildError(describe(errors[0])) : error;
+  }
+}
+
+/** No edit adds or removes a line. @param {string} text @param {import("./esm.mjs").Edit[]} edits */
+function applyEdits(text, edits) {
+  let [result, offset] = ["", 0];
+  for (const [start, end, replacement] of edits.sort((a, b) => a[0] - b[0] || a[1] - b[1])) {
+    result += text.slice(offset, start) + replacement + "\n".repeat(lineCount(text.slice(start, end)) - 1);
+    offset = end;
+  }
+  return result + text.slice(offset);
+}
+
+/** As the engine counts them. @param {string} text */
+export function lineCount(text) {
+  return text.split(/\r\n|[\n\r\u2028\u2029]/).length;
+}
+
+/** @param {string} path @param {string} text @param {Tools} tools */
+async function parse(path, text, tools) {
+  const read = (/** @type {string} */ code) => {
+    const parsed = tools.oxc.parseSync("module.mjs", code);
+    const hasModuleSyntax = parsed.module.hasModuleSyntax;
+    const { program, errors } = parsed.errors.length === 0 || hasModuleSyntax ? parsed : tools.oxc.parseSync("script.cjs", code, { sourceType: "script" });
+    return { text: code, program, errors, hasModuleSyntax, found: analyse(program) };
+  };
+  const plain = (LOADERS[extname(path)] ?? "js") === "js" ? read(text) : undefined;
+  const isUsable = plain && plain.errors.length === 0 && !plain.found.hidesImport;
+  // esbuild also finds the errors that need scopes, such as a repeated declaration.
+  const transpiled = isUsable && !isOwn(path) ? undefined : await transpile(path, text, tools);
+  const result = isUsable || !transpiled ? { .../** @type {ReturnType<typeof read>} */ (plain), lines: [] } : { ...read(transpiled.text), lines: transpiled.lines };
+  if (result.errors.length > 0 && result.program.body.length === 0) throw new BuildError(`${path}: ${result.errors[0].message}`);
+  if (result.found.hidesImport) throw new BuildError(`${path}: a variable has the name of an import, in a scope that calls eval; rename it`);
+  return result;
+}
+
+/** @param {string} path Relative to the project. @param {string} source @param {boolean} isDeclaredModule By its name or its package.json. @param {Tools} tools @returns {Promise<Compiled>} */
+export async function compile(path, source, isDeclaredModule, tools) {
+  source = source.replace(/^\uFEFF/, "");
+  if (path.endsWith(".json") || TEXT_FILES.includes(extname(path))) {
+    return { code: `${START}module.exports=${path.endsWith(".json") ? "JSON.parse" : ""}(${JSON.stringify(source)})})`, lines: "", format: "script", isStrict: true, imports: [] };
+  }
+  const { text, program, lines, hasModuleSyntax, found } = await parse(path, source, tools);
+  const isModule = hasModuleSyntax || found.hasTopLevelAwait || (isDeclaredModule && !found.names.has("exports"));
+  const linked = isModule ? linkModule(program, found) : undefined;
+  const edits = linked?.edits ?? [];
+  if (program.hashbang) edits.push([0, program.hashbang.end, ""]);
+  for (const { type, start, end, regex } of found.unsupported) {
+    if (type === "ImportExpression") edits.push([start, start + "import".length, "$euston.import"]);
+    else edits.push([start, end, regex ? expandProperties(regex, tools.rewritePattern) : "$euston.meta"]);
+  }
+
+  const body = applyEdits(text, edits);
+  const lineAt = (/** @type {number} */ offset, line = lineCount(text.slice(0, offset))) => lines[line - 1] ?? line;
+  const modules = found.imports.map(({ specifier }) => specifier.replace(/^node:/, ""));
+  return {
+    code: linked ? `${START}"use strict";return ${found.hasTopLevelAwait ? "async " : ""}function*(){${linked.header}yield;${body}\n}})` : `${START}${body}\n})`,
+    lines: lines.join(),
+    format: found.hasTopLevelAwait ? "async" : isModule ? "module" : "script",
+    isStrict: isModule || (/** @type {any} */ (program.body[0])?.directive === "use strict" && !found.names.has("await")),
+    imports: found.imports.map(({ start, ...rest }) => ({ ...rest, line: isOwn(path) ? lineAt(start) : 0, members: isOwn(path) ? [...(linked?.used.get(rest.specifier) ?? [])] : [] })),
+    exported: found.names.has("exports") ? undefined : linked?.exported,
+    readsFiles: found.names.has("__dirname") || found.names.has("__filename") || found.unsupported.some(({ meta }) => meta),
+    startsServer: { fetch: modules.includes("@hono/node-server") || found.names.has("createServer"), listen: found.names.has("listen") },
+    needsSockets: modules.some((name) => /^(tls|dns(\/promises)?)$/.test(name) || SOCKET_NAMES.get(name)?.some((one) => found.names.has(one))),
+  };
+}

@@ -1,0 +1,161 @@
+// Compiles files and resolves their imports. Both results are cached, so that an edit costs only the work for its file.
+
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { dirname, extname, join, relative, resolve } from "node:path";
+import { digest, readIfPresent } from "../install.mjs";
+import { builtinSource, isPlainHonoServer, whyUnsupported } from "../modules.mjs";
+import { BuildError } from "../report.mjs";
+import { INTERFACE, isOwn, RESOLUTION } from "../sources.mjs";
+import { compile } from "./compile.mjs";
+
+/** @typedef {import("./compile.mjs").Import & { target: string }} Edge See `Target` in process/positions.ts. */
+/** @typedef {Omit<import("./compile.mjs").Compiled, "code" | "lines" | "imports"> & { imports: Edge[], stamp: string, digest: string, isDeclaredModule: boolean, error?: string }} Unit */
+
+const CACHE = ".euston/typescript-modules";
+const INDEX = join(CACHE, "index.json");
+/** Bounds the syntax trees in memory. */
+const FILES_AT_ONCE = 16;
+
+/** @param {string} target */
+export function isFile(target) {
+  return !/^(!|[a-z][\w-]*:)/.test(target);
+}
+
+/** @param {string} path */
+function stampOf(path) {
+  const status = statSync(path, { throwIfNoEntry: false });
+  return `${status?.size} ${status?.ctimeMs}`;
+}
+
+/** A package.json, or nothing if it is absent or invalid. @param {string} directory @returns {Record<string, any> | undefined} */
+export function manifestIn(directory) {
+  try {
+    return JSON.parse(readFileSync(join(directory, "package.json"), "utf8").replace(/^\uFEFF/, ""));
+  } catch {
+    return undefined;
+  }
+}
+
+/** @param {string} directory An absolute path. @returns {boolean} */
+function hasTypeModule(directory) {
+  if (existsSync(join(directory, "package.json"))) return manifestIn(directory)?.type === "module";
+  return dirname(directory) !== directory && hasTypeModule(dirname(directory));
+}
+
+export class Graph {
+  /** The files that this build has reached, by their paths relative to the project. @type {Map<string, Unit>} */
+  units = new Map();
+  /** @type {{ settings: string, layout: string, units: Record<string, Unit | undefined>, targets: Record<string, string | undefined> }} */
+  #cache;
+  #load;
+  /** @type {Promise<import("./compile.mjs").Tools> | undefined} */
+  #tools;
+  /** @type {Promise<{ context: import("esbuild").BuildContext, build: import("esbuild").PluginBuild }> | undefined} */
+  #resolver;
+
+  /** @param {(name: string) => Promise<any>} load @param {string} settings A change discards the cache. @param {string} layout A change discards the targets of the project's imports. */
+  constructor(load, settings, layout) {
+    this.#load = load;
+    const cache = JSON.parse(readIfPresent(INDEX) || "{}");
+    this.#cache = { settings, layout, units: cache.settings === settings ? cache.units : {}, targets: cache.settings === settings && cache.layout === layout ? cache.targets : {} };
+    mkdirSync(CACHE, { recursive: true });
+  }
+
+  async #loadTools() {
+    const [esbuild, oxc, regexpu, codec] = await Promise.all(["esbuild", "oxc-parser", "regexpu-core", "@jridgewell/sourcemap-codec"].map((name) => this.#load(name)));
+    return { esbuild, oxc, rewritePattern: regexpu.default, codec };
+  }
+
+  async #startResolver() {
+    /** @type {import("esbuild").PluginBuild[]} */
+    const builds = [];
+    const plugins = [{ name: "resolver", setup: (/** @type {import("esbuild").PluginBuild} */ build) => void builds.push(build) }];
+    const context = await (await this.#load("esbuild")).context({ ...RESOLUTION, bundle: true, logLevel: "silent", plugins });
+    return { context, build: builds[0] };
+  }
+
+  /** @param {string} specifier @param {string} importer @param {import("./syntax.mjs").ImportKind} kind @returns {Promise<string>} */
+  async resolve(specifier, importer, kind) {
+    const builtin = builtinSource(specifier, "process");
+    if (builtin) return `node:${builtin.name}`;
+    if (INTERFACE.test(specifier)) return specifier;
+    if (specifier === "euston" || specifier === "abort-controller" || isPlainHonoServer(specifier, importer)) return `adapter:${specifier}`;
+    const key = `${kind} ${dirname(importer)} ${specifier}`;
+    const known = this.#cache.targets[key];
+    if (known && existsSync(known)) return known;
+
+    const { build } = await (this.#resolver ??= this.#startResolver());
+    const { path, external } = await build.resolve(specifier, { kind, resolveDir: resolve(dirname(importer)) });
+    const reason = whyUnsupported(specifier, path, "process");
+    if (reason || external || !path.startsWith("/")) return `!${reason ?? `Cannot find module '${specifier}'`}`;
+    if (isOwn(importer)) this.#cache.targets[key] = relative(".", path);
+    return relative(".", path);
+  }
+
+  /** A file with an error becomes a module that throws it. @param {string} path @param {string} stamp @returns {Promise<Unit>} */
+  async #compile(path, stamp) {
+    const isDeclaredModule = /^\.m[jt]s$/.test(extname(path)) || (!/^\.c[jt]s$/.test(extname(path)) && hasTypeModule(resolve(dirname(path))));
+    /** @type {import("./compile.mjs").Compiled & { error?: string }} */
+    const { code, lines, imports, ...rest } = await compile(path, readFileSync(path, "utf8"), isDeclaredModule, await (this.#tools ??= this.#loadTools())).catch((failure) => {
+      const error = failure instanceof BuildError ? failure.message : `${path}: ${failure.message}`;
+      return { error, code: `(function(){throw new SyntaxError(${JSON.stringify(error)})})`, lines: "", format: "script", isStrict: true, imports: [] };
+    });
+    const unit = { ...rest, imports: imports.map((one) => ({ ...one, target: "" })), stamp, isDeclaredModule, digest: digest(lines, code) };
+    writeFileSync(join(CACHE, unit.digest), `${lines}\n${code}`);
+    return unit;
+  }
+
+  /** @param {string} path */
+  async #add(path) {
+    const [known, stamp] = [this.#cache.units[path], stampOf(path)];
+    const unit = known?.stamp === stamp ? known : await this.#compile(path, stamp);
+    const isCurrent = (/** @type {string} */ target) => unit === known && !isOwn(path) && (!isFile(target) || this.units.has(target) || existsSync(target));
+    await Promise.all(unit.imports.map(async (edge) => isCurrent(edge.target) || (edge.target = await this.resolve(edge.specifier, path, edge.kind))));
+    this.units.set(path, unit);
+  }
+
+  /** The files that the roots reach, with the roots. @param {string[]} roots @param {(edge: Edge, importer: string) => boolean} [follows] */
+  async reach(roots, follows = () => true) {
+    const queue = [...new Set(roots.filter(isFile))];
+    const reached = new Set(queue);
+    while (queue.length > 0) {
+      const batch = queue.splice(0, FILES_AT_ONCE);
+      await Promise.all(batch.map((path) => this.units.has(path) || this.#add(path)));
+      for (const path of batch) {
+        for (const edge of this.unit(path).imports) {
+          if (!isFile(edge.target) || reached.has(edge.target) || !follows(edge, path)) continue;
+          reached.add(edge.target);
+          queue.push(edge.target);
+        }
+      }
+    }
+    return [...reached];
+  }
+
+  /** @param {string} path One that was reached. */
+  unit(path) {
+    return /** @type {Unit} */ (this.units.get(path));
+  }
+
+  /** The table of lines, a line feed and the code. @param {string} path */
+  read(path) {
+    return readFileSync(join(CACHE, this.unit(path).digest));
+  }
+
+  /** The `Description` of process/positions.ts. @param {string} path */
+  describe(path) {
+    const { format, isDeclaredModule, imports } = this.unit(path);
+    const targets = (/** @type {boolean} */ isRequire) => Object.fromEntries(imports.filter(({ kind }) => (kind === "require-call") === isRequire).map((edge) => [edge.specifier, edge.target]));
+    return { format, isDeclaredModule, required: targets(true), imported: targets(false) };
+  }
+
+  /** Saves the cache. @param {boolean} isComplete Whether to forget the files that were not reached. */
+  async close(isComplete) {
+    await (await this.#resolver)?.context.dispose();
+    const units = { ...(isComplete ? {} : this.#cache.units), ...Object.fromEntries(this.units) };
+    writeFileSync(`${INDEX}.partial`, JSON.stringify({ ...this.#cache, units }));
+    renameSync(`${INDEX}.partial`, INDEX);
+    const kept = new Set(["index.json", ...Object.values(units).map((unit) => unit?.digest)]);
+    for (const name of readdirSync(CACHE)) if (!kept.has(name)) rmSync(join(CACHE, name));
+  }
+}

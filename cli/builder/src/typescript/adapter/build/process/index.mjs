@@ -1,0 +1,88 @@
+// Builds a process. The project's code is in files of the image, so an edit changes neither app.wasm nor shared/.
+
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join, relative, resolve } from "node:path";
+import { copyPackages, copyProject, OUTPUT, projectFiles, STAMP } from "../files.mjs";
+import { ADAPTER, digest, readIfPresent } from "../install.mjs";
+import { say } from "../report.mjs";
+import { Graph } from "./graph.mjs";
+import { plan } from "./plan.mjs";
+import { snapshot } from "./snapshot.mjs";
+
+const SHARED_STAMP = ".euston/typescript-shared";
+
+/** @param {string[]} directories Of the adapter. */
+function adapterDigest(...directories) {
+  const files = directories.flatMap((name) => readdirSync(join(ADAPTER, name), { recursive: true, encoding: "utf8" }).map((path) => join(ADAPTER, name, path)));
+  return digest(...files.filter((path) => /\.(mjs|ts|wit)$/.test(path)).sort().map((path) => readFileSync(path)));
+}
+
+/** An unchanged file keeps its modification time. @param {string} path @param {Buffer} bytes */
+function update(path, bytes) {
+  if (!existsSync(path) || !readFileSync(path).equals(bytes)) writeFileSync(path, bytes);
+}
+
+/** Writes an archive that process/catalogue.ts reads. @param {string} directory @param {Graph} graph @param {string[]} paths @param {object} [more] */
+function writeArchive(directory, graph, paths, more) {
+  const parts = paths.map((path) => graph.read(path));
+  let end = 0;
+  const modules = Object.fromEntries(paths.map((path, index) => [path, { ...graph.describe(path), start: end, end: (end += parts[index].length) }]));
+  mkdirSync(join(OUTPUT, directory), { recursive: true });
+  update(join(OUTPUT, directory, "code"), Buffer.concat(parts));
+  update(join(OUTPUT, directory, "index.json"), Buffer.from(JSON.stringify({ modules, ...more })));
+}
+
+/** Runs `make` unless the result was made from the same inputs. @param {string} result @param {string} stamp @param {string} inputs @param {() => unknown} make */
+async function unlessCurrent(result, stamp, inputs, make) {
+  if (existsSync(join(OUTPUT, result)) && readIfPresent(stamp) === inputs) return;
+  rmSync(stamp, { force: true });
+  await make();
+  writeFileSync(stamp, inputs);
+}
+
+/** @param {string} given The entry file. @param {string} toolchain @param {(name: string) => Promise<any>} load @param {string[]} variables */
+export async function buildProcess(given, toolchain, load, variables) {
+  const [entry, files] = [relative(".", realpathSync(given)), projectFiles()];
+  const contents = (/** @type {RegExp} */ pattern) => files.filter((path) => pattern.test(path)).map(readIfPresent);
+  const tools = digest(toolchain, adapterDigest("build"));
+  const installed = readIfPresent(".euston/typescript-packages");
+  const graph = new Graph(load, digest(tools, installed, ...contents(/(^|\/)(package|[jt]sconfig[^/]*)\.json$/)), digest(files.join("\0")));
+  let planned;
+  try {
+    planned = await plan(graph, entry, files, JSON.parse(process.env.EUSTON_COMMANDS || "[]"));
+  } finally {
+    await graph.close(planned !== undefined);
+  }
+  const { project, snapshot: libraries, shared, preload, readers, interfaces, needsSockets, names } = planned;
+  const fingerprint = (/** @type {string[]} */ paths) => JSON.stringify(paths.map((path) => [path, graph.unit(path).digest, graph.describe(path)]));
+
+  mkdirSync(OUTPUT, { recursive: true });
+  const settings = {
+    entry,
+    // Its value is usually the default, which a container checks when it starts.
+    variables: variables.filter((name) => name !== "NODE_ENV"),
+    preload,
+    interfaces,
+    hasSockets: needsSockets || variables.includes("NODE_EXTRA_CA_CERTS"),
+    hasServer: process.env.EUSTON_WORKER !== "1",
+  };
+  const runtime = [adapterDigest("euston", "node", "process", "runtime"), readFileSync(join(ADAPTER, "host.wit"))];
+  await unlessCurrent("app.wasm", STAMP, digest(tools, ...runtime, JSON.stringify(settings), fingerprint(libraries), ...contents(/^wit\/.*\.wit$/)), async () => {
+    say(`compiling the packages of ${given}`);
+    const work = resolve(mkdtempSync(".euston/typescript-work-"));
+    try {
+      await snapshot(work, toolchain, await load("esbuild"), graph, libraries, settings);
+      renameSync(join(work, "app.wasm"), join(OUTPUT, "app.wasm"));
+    } finally {
+      rmSync(work, { recursive: true });
+    }
+  });
+  await unlessCurrent("shared/compiled-packages", SHARED_STAMP, digest(tools, installed, readers.join(), fingerprint(shared)), () => {
+    rmSync(join(OUTPUT, "shared"), { recursive: true, force: true });
+    copyPackages(readers);
+    writeArchive("shared/compiled-packages", graph, shared);
+  });
+  rmSync(join(OUTPUT, "files/app"), { recursive: true, force: true });
+  copyProject(files);
+  writeArchive("files/compiled", graph, project, names);
+}

@@ -1,0 +1,115 @@
+// Makes the component of a process: the adapter's runtime, and the packages that the entry imports.
+
+import { writeFileSync } from "node:fs";
+import { builtinModules } from "node:module";
+import { join } from "node:path";
+import { ADAPTER } from "../install.mjs";
+import { ABORT_CONTROLLER, builtinSource, modePlugin } from "../modules.mjs";
+import { BuildError, say, warn } from "../report.mjs";
+import { INTERFACE, RESOLUTION } from "../sources.mjs";
+import { componentize, writeWit } from "../world.mjs";
+import { lineCount } from "./compile.mjs";
+import { isFile } from "./graph.mjs";
+
+/** @typedef {{ entry: string, variables: string[], preload: string[], interfaces: string[], hasSockets: boolean, hasServer: boolean }} Settings */
+
+/** The runtime imports all of these, but the component only those that the project needs. @param {string} name @param {Settings} settings */
+function isOmitted(name, { hasSockets, hasServer, interfaces }) {
+  return !interfaces.includes(name) && ((!hasSockets && /^(wasi:sockets|euston:process\/tls)/.test(name)) || (!hasServer && name.startsWith("euston:process/server")));
+}
+
+/** @param {string} toolchain @param {Settings} settings @returns {import("esbuild").Plugin} */
+function plugin(toolchain, settings) {
+  return {
+    name: "euston",
+    setup(build) {
+      build.onResolve({ filter: /^[^./#]/ }, ({ path, importer, kind, resolveDir, pluginData }) => {
+        if (pluginData === "plain") return undefined;
+        if (isOmitted(path, settings)) return { path, namespace: "inline", pluginData: "module.exports = {};" };
+        if (path === "euston:engine" || INTERFACE.test(path)) return { path, external: true };
+        if (path === "abort-controller") return { path, namespace: "inline", pluginData: ABORT_CONTROLLER };
+        // unenv's `fs` imports this, which would be a cycle.
+        if (path === "node:fs/promises" && importer.startsWith(toolchain)) path = "unenv/node/fs/promises";
+        const builtin = builtinSource(path, "process");
+        if (builtin) return { path: builtin.name, namespace: "inline", pluginData: builtin.source };
+        return build.resolve(path, { importer, kind, resolveDir: importer.startsWith(toolchain) ? resolveDir : toolchain, pluginData: "plain" });
+      });
+      build.onLoad({ filter: /^/, namespace: "inline" }, ({ pluginData }) => ({ contents: pluginData, resolveDir: ADAPTER }));
+    },
+  };
+}
+
+/** It has all of Node.js's modules, so that importing another one needs no new snapshot. @param {typeof import("esbuild")} esbuild @param {string} toolchain @param {Settings} settings */
+async function bundleRuntime(esbuild, toolchain, settings) {
+  const files = {
+    ...Object.fromEntries(builtinModules.filter((name) => builtinSource(name, "process")).map((name) => [`node:${name}`, `node:${name}`])),
+    "adapter:euston": "./euston/index.ts",
+    "adapter:abort-controller": "abort-controller",
+    "adapter:@hono/node-server": "./process/node/hono-server.ts",
+  };
+  const contents = `
+    import { prepare } from "./process/main.ts";
+    export { run } from "./process/main.ts";
+    ${settings.interfaces.map((name, index) => `import * as interface${index} from ${JSON.stringify(name)};`).join("")}
+    prepare({
+      ${Object.entries(files).map(([name, file]) => `"${name}": () => require("${file}"),`).join("")}
+      ${settings.interfaces.map((name, index) => `${JSON.stringify(name)}: () => interface${index},`).join("")}
+    });`;
+  const { outputFiles, metafile } = await esbuild.build({
+    ...RESOLUTION,
+    stdin: { contents, resolveDir: ADAPTER },
+    plugins: [modePlugin("process"), plugin(toolchain, settings)],
+    bundle: true,
+    format: "esm",
+    target: "es2023",
+    // The project's settings do not apply to the adapter.
+    tsconfigRaw: {},
+    outfile: "app.js",
+    legalComments: "none",
+    minifyWhitespace: true,
+    lineLimit: 200,
+    metafile: true,
+    write: false,
+    logLevel: "silent",
+  });
+  return { code: outputFiles[0].text, interfaces: [...new Set(metafile.outputs["app.js"].imports.map(({ path }) => path).filter((path) => INTERFACE.test(path)))].sort() };
+}
+
+/** A module with a `Library` of process/positions.ts for each file. @param {import("./graph.mjs").Graph} graph @param {string[]} paths */
+function librarySource(graph, paths) {
+  let line = 2;
+  const entries = paths.map((id) => {
+    const [{ isStrict, imports }, text] = [graph.unit(id), graph.read(id).toString()];
+    const [lines, code] = [text.slice(0, text.indexOf("\n")), text.slice(text.indexOf("\n") + 1)];
+    const eager = imports.filter(({ target, isEager }) => isEager && isFile(target)).map(({ target }) => target);
+    // The engine compiles a module completely, but only as strict code.
+    const entry = `{...${JSON.stringify({ id, line, lines, eager, ...graph.describe(id) })},code:${isStrict ? code : JSON.stringify(code)}},`;
+    line += lineCount(entry);
+    return entry;
+  });
+  return `export default [\n${entries.join("\n")}\n];\n`;
+}
+
+/**
+ * Writes app.wasm into the directory. A first run of the engine finds the modules that cannot be evaluated before a container starts.
+ * @param {string} directory @param {string} toolchain @param {typeof import("esbuild")} esbuild @param {import("./graph.mjs").Graph} graph @param {string[]} paths @param {Settings} settings
+ */
+export async function snapshot(directory, toolchain, esbuild, graph, paths, settings) {
+  const runtime = await bundleRuntime(esbuild, toolchain, settings);
+  writeWit(join(directory, "wit"), toolchain, runtime.interfaces, "process");
+  // In a file of their own, packages do not see the runtime's variables.
+  writeFileSync(join(directory, "libraries.js"), librarySource(graph, paths));
+  /** @param {string[]} [deferred] */
+  const run = (deferred) => {
+    const footer = `import eustonLibraries from "./libraries.js"; function eustonSettings() { return ${JSON.stringify({ ...settings, deferred })}; }\n`;
+    return componentize(directory, toolchain, runtime.code + footer, "process");
+  };
+
+  /** @type {{ deferred: string[], reasons: string[] } | undefined} */
+  const report = settings.preload.length > 0 ? run().report : { deferred: [], reasons: [] };
+  if (report?.reasons.length) say(`some modules are evaluated when a container starts, and not during the build: ${report.reasons.slice(0, 5).join(", ")}`);
+  if (report && !run(report.deferred).problem) return;
+  const { problem } = run(paths);
+  if (problem) throw new BuildError(`cannot make the component: ${problem}`);
+  warn("the packages could not be evaluated during the build, so containers start more slowly");
+}

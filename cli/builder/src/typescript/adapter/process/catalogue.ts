@@ -1,0 +1,108 @@
+// Finds compiled modules: in the snapshot, or in the image's archives. A module's ID is its path relative to the project.
+
+import { existsSync, readFileSync } from "node:fs";
+import type { Descriptor } from "wasi:filesystem/types@0.2.12";
+import { at } from "../node/fs.ts";
+import { type Description, type Factory, libraries, lineTables, NO_IMPORTS, type Target } from "./positions.ts";
+
+/** What commands and computed imports can refer to. */
+export interface Names {
+  packages: Record<string, Target>;
+  bins: Record<string, string>;
+  scripts: Record<string, string>;
+  /** Whether the project has code that starts a server, for an application with either method. */
+  startsServer: { fetch: boolean; listen: boolean };
+}
+
+interface Index extends Names {
+  /** With the offsets of each in the file `code`. */
+  modules: Record<string, Description & { start: number; end: number }>;
+}
+
+const SUFFIXES = ["", ".js", ".json", ".ts", ".tsx", ".jsx", "/index.js", "/index.json", "/index.ts"];
+const decoder = new TextDecoder();
+
+function readText(file: Descriptor, start: number, end: number): string {
+  let text = "";
+  while (start < end) {
+    const [bytes] = file.read(BigInt(end - start), BigInt(start));
+    if (bytes.length === 0) throw new Error("the image's compiled code is incomplete");
+    text += decoder.decode(bytes, { stream: (start += bytes.length) < end });
+  }
+  return text;
+}
+
+class Archive {
+  readonly #directory: string;
+  #index: Index | undefined;
+  #code: Descriptor | undefined;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  #open(name: string): Descriptor {
+    return at(`${this.#directory}/${name}`, "open", (mount, path) => mount.openAt({}, path, {}, { read: true }));
+  }
+
+  get index(): Index {
+    if (this.#index) return this.#index;
+    const file = this.#open("index.json");
+    this.#index = JSON.parse(readText(file, 0, Number(file.stat().size))) as Index;
+    file[Symbol.dispose]();
+    for (const table of Object.values(this.#index)) Object.setPrototypeOf(table, null);
+    return this.#index;
+  }
+
+  read(id: string): string {
+    const { start, end } = this.index.modules[id];
+    const text = readText((this.#code ??= this.#open("code")), start, end);
+    lineTables.set(id, text.slice(0, text.indexOf("\n")));
+    return text.slice(text.indexOf("\n") + 1);
+  }
+}
+
+const [project, packages] = [new Archive("/compiled"), new Archive("/compiled-packages")];
+
+function isPackage(id: string): boolean {
+  return /(^|\/)node_modules\//.test(id);
+}
+
+export function names(): Names {
+  return project.index;
+}
+
+/** The container may have mounted or written it, so it takes precedence over the build's copy. */
+function isJsonFile(id: string): boolean {
+  return id.endsWith(".json") && !isPackage(id) && existsSync(pathOf(id));
+}
+
+export function describe(id: string): Description | undefined {
+  return libraries.get(id) ?? (isPackage(id) ? packages : project).index.modules[id] ?? (isJsonFile(id) ? NO_IMPORTS : undefined);
+}
+
+export function evaluateScript(code: string, name: string): unknown {
+  // oxlint-disable-next-line no-eval
+  return (0, eval)(`${code}\n//# sourceURL=module:${encodeURI(name)}`);
+}
+
+/** For a module that has a description. */
+export function factoryOf(id: string): Factory {
+  if (isJsonFile(id)) return (_exports, _require, module, path) => Object.assign(module as object, { exports: JSON.parse(decoder.decode(readFileSync(path))) as unknown });
+  const code = libraries.get(id)?.code ?? (isPackage(id) ? packages : project).read(id);
+  return typeof code === "string" ? (evaluateScript(code, id) as Factory) : code;
+}
+
+/** As `imagePath` of build/sources.mjs. */
+export function pathOf(id: string): string {
+  if (id.startsWith("/")) return id;
+  return isPackage(id) ? `/packages/${id.replace(/^.*?node_modules\//, "").replaceAll("node_modules/", "")}` : `/app/${id}`.replace(/^\/app(\/\.\.)+/, "");
+}
+
+/** The module at an absolute, normalised path, which may lack its extension. */
+export function findByPath(path: string): string | undefined {
+  const paths = [...SUFFIXES.map((suffix) => path + suffix), path.replace(/\.([cm]?)js$/, ".$1ts")];
+  const ids = paths.map((one) => one.replace(/^\/(app|packages)\//, (_, root) => (root === "app" ? "" : "node_modules/")));
+  if (!path.startsWith("/packages/")) return ids.find(describe);
+  return ids.find(describe) ?? [...libraries.keys(), ...Object.keys(packages.index.modules)].find((id) => paths.includes(pathOf(id)));
+}

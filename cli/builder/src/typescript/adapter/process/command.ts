@@ -1,0 +1,88 @@
+// Interprets a container's arguments as a command line. There is no shell.
+
+export interface Project {
+  entry: string;
+  bins: Record<string, string | undefined>;
+  scripts: Record<string, string | undefined>;
+  /** The ID of the module at a path. */
+  find(path: string): string | undefined;
+}
+
+export interface Command {
+  program: { id: string } | { code: string; prints: boolean };
+  args: string[];
+  /** From `--require` and `--import`. */
+  preloads: string[];
+  variables: [string, string][];
+}
+
+export class CommandError extends Error {}
+
+const RUNNERS = ["node", "tsx", "ts-node"];
+/** What these options turn on always holds. */
+const IMPLIED_OPTIONS = ["--enable-source-maps", "--experimental-strip-types", "--experimental-transform-types", "--transpile-only"];
+const SCRIPT_DEPTH_MAX = 8;
+
+/** Splits a script of package.json as a shell does. Nothing if it needs more of a shell than quotes. */
+export function splitWords(script: string): string[] | undefined {
+  const words = [];
+  let word: string | undefined;
+  for (const [, space, single, double, plain] of `${script} `.matchAll(/([ \t]+)|'([^']*)'|"([^"$`\\]*)"|([^\s'"$`\\&|;<>()*?[{~#]+)|[^]/g)) {
+    const part = (single ?? double ?? plain) as string | undefined;
+    if (!space && part === undefined) return undefined;
+    if (space && word !== undefined) words.push(word);
+    word = space ? undefined : (word ?? "") + part;
+  }
+  return words;
+}
+
+function fromFile([path, ...args]: string[], project: Project): Command {
+  const id = project.find(path) ?? project.bins[path.replace(/^(\.\/|\/app\/)?node_modules\/\.bin\//, "")] ?? (path === "." ? project.entry : undefined);
+  if (!id) throw new CommandError(`${path}: not found. A command is a script of the project, \`node\`, \`npm run\`, or the command of a package in dependencies; there is no shell`);
+  return { program: { id }, args, preloads: [], variables: [] };
+}
+
+function fromNode(words: string[], project: Project): Command {
+  const preloads = [];
+  while (words[0]?.startsWith("-")) {
+    const [option, attached] = (words.shift() as string).split(/=(.*)/s) as [string, string?];
+    if (option === "--") break;
+    if (IMPLIED_OPTIONS.includes(option)) continue;
+    if (option === "-v" || option === "--version") return fromNode(["-p", "process.version"], project);
+    if (!/^(-[rep]|--(require|import|eval|print))$/.test(option)) throw new CommandError(`node: the option ${option} is not supported`);
+    const value = attached ?? words.shift();
+    if (value === undefined) throw new CommandError(`node: ${option} requires an argument`);
+    if (/^--?[ep]/.test(option)) return { program: { code: value, prints: /^--?p/.test(option) }, args: words.slice(Number(words[0] === "--")), preloads, variables: [] };
+    if (!RUNNERS.includes(value.split("/")[0])) preloads.push(value);
+  }
+  if (words.length === 0) throw new CommandError("node: name a script, or pass code with -e; there is no REPL");
+  return { ...fromFile(words, project), preloads };
+}
+
+function fromScript(words: string[], project: Project, depth: number): Command {
+  const [name, ...args] = words.slice(Number(words[0] === "run" || words[0] === "run-script"));
+  const script = project.scripts[name];
+  if (script === undefined) throw new CommandError(`package.json has no script ${JSON.stringify(name ?? "")}`);
+  const hook = [`pre${name}`, `post${name}`].find((one) => project.scripts[one] !== undefined);
+  if (hook) throw new CommandError(`the script ${name} also needs ${hook}, but a container runs one command; run each by itself`);
+  const split = splitWords(script);
+  if (!split?.length || depth >= SCRIPT_DEPTH_MAX) throw new CommandError(`the script ${name} needs a shell, which a container lacks: ${script}`);
+  return fromWords([...split, ...args.filter((_, index) => index !== args.indexOf("--"))], project, depth + 1);
+}
+
+function fromWords([first, ...rest]: string[], project: Project, depth: number): Command {
+  if (RUNNERS.includes(first)) return fromNode(rest, project);
+  if (["npm", "yarn", "pnpm"].includes(first)) return fromScript(rest, project, depth);
+  const assignment = /^([a-z_]\w*)=(.*)$/is.exec(first);
+  if (rest.length > 0 && (assignment || ["npx", "env", "cross-env"].includes(first))) {
+    const command = fromWords(rest, project, depth);
+    if (assignment) command.variables.unshift([assignment[1], assignment[2]]);
+    return command;
+  }
+  return fromFile([project.bins[first] ? `node_modules/.bin/${first}` : first, ...rest], project);
+}
+
+/** Arguments that begin with an option are the entry's. */
+export function interpret(args: string[], project: Project): Command {
+  return args.length === 0 || args[0].startsWith("-") ? { program: { id: project.entry }, args, preloads: [], variables: [] } : fromWords(args, project, 0);
+}

@@ -1,0 +1,110 @@
+// The parts of a process's runtime that need no host, against Node.js and a shell. SEED and ROUNDS make longer runs.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { X509Certificate } from "node:crypto";
+import net from "node:net";
+import { test } from "node:test";
+import tls from "node:tls";
+import { interpret, splitWords } from "../process/command.ts";
+import { Deadlines } from "../process/deadlines.ts";
+import { formatHeaders } from "../process/headers.ts";
+import { isIP } from "../process/network/addresses.ts";
+import { checkServerIdentity, describeCertificate } from "../process/network/certificate.ts";
+import { readResponse } from "../process/network/http1.ts";
+import { searchParamsOf } from "../process/search-params.ts";
+
+const ROUNDS = Number(process.env.ROUNDS ?? 3000);
+let state = Number(process.env.SEED ?? 1);
+const random = (bound: number): number => (state = (state * 48_271) % 2_147_483_647) % bound;
+const pick = <T>(items: readonly T[]): T => items[random(items.length)];
+const text = (parts: string[], length: number): string => Array.from({ length: random(length + 1) }, () => pick(parts)).join("");
+
+test("the first deadline is the earliest", () => {
+  const [heap, entries] = [new Deadlines(), Array.from({ length: 40 }, () => ({ due: 0, sequence: 0, position: -1 }))];
+  let model: typeof entries = [];
+  for (let round = 0; round < ROUNDS; round++) {
+    const entry = (random(3) === 0 && model[0]) || pick(entries);
+    model = model.filter((other) => other !== entry);
+    if (random(3) === 0) heap.delete(entry);
+    else {
+      heap.set(entry, random(20));
+      model.push(entry);
+    }
+    assert.equal(heap.first, model.sort((a, b) => a.due - b.due)[0]);
+  }
+});
+
+test("a URL's parameters equal those of Node.js", () => {
+  const parts = ["a", "b", "=", "&", "+", " ", "%", "%2", "%41", "%C3", "%AB", "%ff", "ë", "\ud800", "'", "~", "*", "?"];
+  for (let round = 0; round < ROUNDS; round++) {
+    const [own, native] = [new URL("http://a"), new URL("http://a")];
+    const params = searchParamsOf(own);
+    own.search = native.search = text(parts, 12);
+    for (let step = 0; step < 4; step++) {
+      const [method, name, value] = [pick(["append", "set", "delete", "get", "getAll", "has", "sort"] as const), text(parts, 1), text(parts, 2)];
+      assert.deepEqual([params[method](name, value), [...params], own.href], [native.searchParams[method](name, value), [...native.searchParams], native.href]);
+    }
+  }
+});
+
+test("addresses and names are judged as in Node.js", () => {
+  for (let round = 0; round < ROUNDS; round++) {
+    const address = text(["1", "0", "256", "f", ":", "::", ".", "1.2.3.4", "a:b:c:", "%e"], 5);
+    assert.equal(isIP(address), net.isIP(address), address);
+    const name = (first: string[]): string => pick(first) + text([".a", ".B"], 2) + pick(["", "."]);
+    const host = pick([name(["a", "b"]), "1.2.3.4"]);
+    const cert = { subject: { CN: name(["a", "*"]) }, subjectaltname: pick([undefined, "IP Address:1.2.3.4", "DNS:1.2.3.4", `DNS:${name(["A", "*", "a.*"])}, DNS:b.b`]) };
+    assert.equal(!checkServerIdentity(host, cert), !tls.checkServerIdentity(host, cert as never), JSON.stringify([host, cert]));
+  }
+});
+
+test("the certificates of public authorities are described as in Node.js", () => {
+  for (const pem of tls.rootCertificates) {
+    const expected = new X509Certificate(pem).toLegacyObject();
+    const actual = describeCertificate(expected.raw);
+    for (const field of ["valid_from", "valid_to", "fingerprint256", "pubkey"] as const) assert.deepEqual(actual[field], expected[field]);
+    assert.equal(actual.subject.CN, expected.subject.CN);
+  }
+});
+
+async function receive(wire: string): Promise<unknown> {
+  let offset = 0;
+  const read = async (): Promise<Buffer | undefined> => (offset < wire.length ? Buffer.from(wire.slice(offset, (offset += 1 + random(30))), "latin1") : undefined);
+  const { status, headers, body } = await readResponse({ read, cancel() {} }, "GET");
+  let content = "";
+  for (let chunk = await body.read(); chunk; chunk = await body.read()) content += Buffer.from(chunk).toString("latin1");
+  return [status, headers[0], content];
+}
+
+test("a response is read in any parts, and a damaged one is an error", async () => {
+  for (let round = 0; round < ROUNDS / 10; round++) {
+    const chunks = Array.from({ length: random(4) }, () => `a${text(["b", "\r\n", "0", "\xff"], 20)}`);
+    const chunked = `Transfer-Encoding: chunked\r\n\r\n${chunks.map((one) => `${one.length.toString(16)}${pick(["", ";a=b"])}\r\n${one}\r\n`).join("")}0\r\n${pick(["", "a: b\r\n"])}\r\n`;
+    const wire = `${pick(["", "HTTP/1.1 100 Continue\r\n\r\n"])}HTTP/1.1 201 Created\r\nName:  Zoë \r\n${pick([chunked, `content-length: ${chunks.join("").length}\r\n\r\n${chunks.join("")}`])}`;
+    assert.deepEqual(await receive(wire), [201, ["name", "Zoë"], chunks.join("")]);
+    const at = random(wire.length);
+    await assert.rejects(receive(wire.slice(0, at)), { code: "ECONNRESET" });
+    await receive(wire.slice(0, at) + String.fromCharCode(random(256)) + wire.slice(at + 1)).catch(({ code }) => assert.match(code, /^(EPROTO|ECONNRESET)$/));
+  }
+  for (const headers of ["content-length: 1\r\ncontent-length: 2", "content-length: 1\r\ntransfer-encoding: chunked", `a: ${"b".repeat(70_000)}`]) {
+    await assert.rejects(receive(`HTTP/1.1 200 OK\r\n${headers}\r\n\r\nab`), { code: "EPROTO" });
+  }
+});
+
+test("a header cannot add another", () => {
+  for (const header of [["a", "b\nc:d"], ["a:b\nc", "d"], ["a", "b\n"]]) assert.throws(() => formatHeaders([header as never]), TypeError);
+});
+
+test("a script is split as by a shell, or refused", () => {
+  const scripts = Array.from({ length: 2000 }, () => text(["a", "a", " ", " ", "'", "'", '"', '"', "=", "$", "\\", "*", "#", "~"], 8)).filter(splitWords);
+  const input = scripts.map((script) => `printf '[%s]' first ${script}; echo\n`).join("");
+  assert.equal(execFileSync("sh", { input, encoding: "utf8" }), scripts.map((script) => `[${["first", ...(splitWords(script) ?? [])].join("][")}]\n`).join(""));
+});
+
+test("a command that would run only in part is refused", () => {
+  const project = { entry: "a.js", bins: {}, scripts: { two: "node a.js && node a.js", loop: "npm run loop", seed: "a.js", preseed: "a.js" }, find: (path: string) => path };
+  for (const [line, message] of Object.entries({ "npm run two": /needs a shell/, "npm run loop": /needs a shell/, "npm run seed": /preseed/, "node --permission a.js": /not supported/, node: /no REPL/ })) {
+    assert.throws(() => interpret(line.split(" "), project), message);
+  }
+});

@@ -1,0 +1,1 @@
+CREATE TABLE entries (request INTEGER NOT NULL, part INTEGER NOT NULL);

@@ -1,0 +1,54 @@
+// Clients of the drivers' servers. Each request has the options of one connection.
+
+import { lookup } from "node:dns/promises";
+import { once } from "node:events";
+import https from "node:https";
+import net from "node:net";
+import tls from "node:tls";
+import express from "express";
+import Redis from "ioredis";
+import pg from "pg";
+
+const host = process.env.PEER_HOST;
+const text = async (stream) => Buffer.concat(await stream.toArray()).toString();
+let pool;
+
+const CLIENTS = {
+  lookup: () => lookup("localhost", 4),
+  async tcp({ port, size }) {
+    const socket = net.connect(port, host).end("a".repeat(size));
+    return [(await text(socket)).length, socket.bytesRead];
+  },
+  async timeout({ port }) {
+    const socket = net.connect({ port, host, timeout: 50 });
+    await once(socket, "timeout");
+    return once(socket.destroy(), "close");
+  },
+  async tls({ pin, size = 5, ...options }) {
+    if (pin) options.checkServerIdentity = (name, { fingerprint256 }) => (fingerprint256 === pin ? undefined : Object.assign(new Error(name), { code: "NOT_PINNED" }));
+    const socket = tls.connect({ host, ...options }).end("a".repeat(size));
+    await once(socket, "secureConnect");
+    const { subject, issuer, subjectaltname, valid_to, serialNumber, pubkey } = socket.getPeerCertificate();
+    return [socket.authorized, socket.getProtocol(), socket.alpnProtocol, subject, issuer, subjectaltname, valid_to, serialNumber, pubkey.toString("hex"), (await text(socket)).length];
+  },
+  async https({ usesAgent, port, ...options }) {
+    const request = https.request({ host, port, method: "POST", ...(usesAgent ? { agent: new https.Agent(options) } : options) });
+    const [response] = await once(request.end("body"), "response");
+    return [response.statusCode, await text(response)];
+  },
+  async postgres(options) {
+    // The driver would ask for the host's name, which the certificate lacks.
+    const checkServerIdentity = (name, certificate) => tls.checkServerIdentity("db", certificate);
+    pool ??= new pg.Pool({ host, user: "app", database: "postgres", max: 1, allowExitOnIdle: true, ...options, ssl: { ca: options.ca, checkServerIdentity } });
+    return (await pool.query("SELECT $1::text AS name, ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()", ["Zoë"])).rows;
+  },
+  async redis({ ca, ...options }) {
+    const redis = new Redis({ host, ...options, tls: { ca, servername: "db" } });
+    const results = await redis.pipeline().set(host, "Zoë").get(host).exec();
+    redis.disconnect(true);
+    return [results, await once(redis, "ready"), await redis.get(host), await redis.quit()];
+  },
+};
+
+export const network = express.Router();
+network.post("/client/:name", express.json(), async (req, res) => res.json(await CLIENTS[req.params.name](req.body).catch((error) => error.code ?? error.stack)));
