@@ -6,7 +6,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from os import sysconf
 from pathlib import Path
@@ -73,7 +73,10 @@ def responds(port: int, path: str, expected: bytes) -> bool:
 def family(pid: int) -> list[Path]:
     """The directories in /proc of a process and its descendants."""
     own = Path(f"/proc/{pid}")
-    children = (own / f"task/{pid}/children").read_text().split()
+    children: list[str] = []
+    for file in own.glob("task/*/children"):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            children += file.read_text().split()
     return [own, *(path for child in children for path in family(int(child)))]
 
 
