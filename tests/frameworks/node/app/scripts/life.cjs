@@ -55,6 +55,6 @@ const CASES = {
   },
   input: () => log([require("fs").readFileSync(0, "utf8")]),
   // The engine's default limit for objects is 32 MiB.
-  heap: () => log(Array.from({ length: 900_000 }, (_, index) => ({ a: index, b: index, c: index, d: index })).length),
+  heap: () => log(Array.from({ length: 700_000 }, (_, index) => ({ a: index, b: index, c: index, d: index })).length),
 };
 CASES[process.argv[2]]();

@@ -8,7 +8,7 @@ import { AbortController, AbortSignal, acceptSignals } from "./abort.ts";
 import { pathOf } from "./catalogue.ts";
 import { exit, kill } from "./life.ts";
 import { functions } from "./node/timers.ts";
-import "./passwords.ts";
+import "./web-crypto.ts";
 import { searchParamsOf, URLSearchParams } from "./search-params.ts";
 import { settings } from "./settings.ts";
 import { readAllInput, stderr, stdin, stdout } from "./stdio.ts";
@@ -31,6 +31,15 @@ Object.defineProperty(URL.prototype, "searchParams", {
 });
 // The container sets the value.
 Object.defineProperty(performance, "timeOrigin", { get: () => (noteUse("the time"), 0), configurable: true });
+// Drivers normalise a password before they log in.
+Object.defineProperty(String.prototype, "normalize", {
+  value(this: string): string {
+    if (/[\u0080-\uffff]/.test(this)) throw new RangeError("String.normalize supports only ASCII, because the engine has no Unicode tables");
+    return String(this);
+  },
+  writable: true,
+  configurable: true,
+});
 
 /** The engine does not say how much of its memory is free. */
 function memoryUsage(): NodeJS.MemoryUsage {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
 import { test } from "node:test";
@@ -74,4 +74,14 @@ test("a package is not loaded during the build if it imports a module that must 
   const code = ["a", "b", "c"].map((name) => `var require_${name} = __commonJS({\n  "node_modules/${name}.js"(exports) {}\n});\n`).join("");
   assert.deepEqual(packageLoaders({ code, inputs }, ["app.js"]), ["require_a", "require_b"]);
   assert.deepEqual(packageLoaders({ code, inputs }, ["node_modules/c.js"]), ["require_a"]);
+});
+
+test("a process's snapshot leaves out the packages that depend on their container, and sockets that it does not use", (context) => {
+  const packages = { pure: "new Date(0), process.env.UNSET", random: "Promise.resolve().then(Math.random)", time: "new Date()", variable: "process.env.KEY", writer: "process.env.A = 1" };
+  const files = Object.fromEntries(Object.entries(packages).map(([name, code]) => [`node_modules/${name}/index.js`, code]));
+  const cwd = project(context, { ...files, "node_modules/all/index.js": Object.keys(packages).map((name) => `require("${name}");`).join(""), "app.js": 'import "all";' });
+  const env = { ...process.env, EUSTON_MODE: "process", EUSTON_VARIABLES: "KEY" };
+  const { stderr } = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.js"], { cwd, env, encoding: "utf8", timeout: 600_000 });
+  assert.match(stderr, /build: time uses the time, variable uses the variable KEY, writer uses the variable A, .*random uses randomness\n$/);
+  assert.ok(!readFileSync(join(cwd, ".euston/build/app.wasm")).includes("wasi:sockets/tcp@0.2.12"));
 });

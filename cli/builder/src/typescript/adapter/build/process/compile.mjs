@@ -25,7 +25,7 @@ const START = "(function(exports,require,module,__filename,__dirname,$euston){";
 const TEXT_FILES = [".html", ".txt", ".sql"];
 /** A file needs sockets if it imports one of these modules, and has one of these names. Express imports `net` only for `isIP`. @type {Map<string, string[]>} */
 const SOCKET_NAMES = new Map([
-  ["net", ["connect", "createConnection", "Socket"]],
+  ["net", ["connect", "createConnection"]],
   ["http", ["createConnection"]],
   ["https", ["createConnection", "ca", "cert", "rejectUnauthorized", "checkServerIdentity", "secureContext", "servername", "minVersion", "maxVersion", "lookup"]],
 ]);

@@ -2,7 +2,7 @@
 
 import upstream from "unenv/node/diagnostics_channel";
 
-Object.defineProperty(Object.getPrototypeOf(upstream.tracingChannel("euston")), "hasSubscribers", {
+Object.defineProperty(Object.getPrototypeOf((upstream as typeof import("node:diagnostics_channel")).tracingChannel("euston")), "hasSubscribers", {
   get(this: Record<string, { hasSubscribers: boolean }>) {
     return ["start", "end", "asyncStart", "asyncEnd", "error"].some((name) => this[name].hasSubscribers);
   },
