@@ -3,6 +3,7 @@
 //! ```text
 //! DIR/bundle.json     execution parameters and a summary of the files
 //! DIR/program.wasm    the Wasm layer, if the image has one
+//! DIR/layers/         what a later image can reuse; optional
 //! DIR/root/           the image's file system, or
 //! DIR/spin/           a Spin application (see `spin`)
 //! ```
@@ -56,7 +57,7 @@ pub enum ProgramError {
 /// An unpacked image. Its methods read the disk and may block.
 #[derive(Debug)]
 pub struct Bundle {
-    dir: PathBuf,
+    pub(crate) dir: PathBuf,
     metadata: Metadata,
     spin: Option<SpinBundle>,
     roles: FileRoles,
@@ -82,7 +83,8 @@ struct Summary {
 }
 
 impl Summary {
-    fn of(dir: &Path) -> io::Result<Self> {
+    /// If the programs are `known`, no other file is opened.
+    fn of(dir: &Path, known: Option<&[PathBuf]>) -> io::Result<Self> {
         let (mut summary, mut inodes) = (Self::default(), HashSet::new());
         summary.has_program_layer = dir.join(PROGRAM).exists();
         let root = dir.join(ROOT);
@@ -94,7 +96,7 @@ impl Summary {
                 for entry in fs::read_dir(&path)? {
                     pending.push(entry?.path());
                 }
-                pending[before..].sort_by(|a, b| b.cmp(a));
+                pending[before..].sort_by(|a, b| b.as_os_str().cmp(a.as_os_str()));
             }
             let is_new_file = metadata.is_file() && inodes.insert(metadata.ino());
             if is_new_file {
@@ -105,7 +107,8 @@ impl Summary {
             {
                 summary.leaves += u64::from(pending.len() == before);
                 let listed = summary.programs.len() < LISTED_MAX && inner.to_str().is_some();
-                if is_new_file && listed && is_wasm(&path) {
+                let may_be = known.is_none_or(|known| known.iter().any(|one| one == inner));
+                if is_new_file && listed && may_be && is_wasm(&path) {
                     summary.programs.push(inner.to_owned());
                 }
             }
@@ -142,7 +145,7 @@ impl Bundle {
     pub(crate) fn seal(dir: &Path, config: RunConfig) -> io::Result<Self> {
         let metadata = Metadata {
             config,
-            summary: Summary::of(dir)?,
+            summary: Summary::of(dir, None)?,
         };
         fs::write(dir.join(METADATA), serde_json::to_vec(&metadata)?)?;
         Self::with(dir, metadata)
@@ -154,7 +157,7 @@ impl Bundle {
     /// When it cannot be read, or files are missing or truncated, as after a power failure.
     pub fn open(dir: &Path) -> io::Result<Self> {
         let metadata: Metadata = serde_json::from_slice(&fs::read(dir.join(METADATA))?)?;
-        if Summary::of(dir)? != metadata.summary {
+        if Summary::of(dir, Some(&metadata.summary.programs))? != metadata.summary {
             return Err(io::Error::other(
                 "files of the unpacked image are missing or truncated",
             ));

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use euston_images::{Credential, Digest, Found, ImageError, Keyring, Reference};
 use euston_shares::Tenant;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 const ACTION: &str = "pull image";
@@ -109,7 +110,7 @@ impl Shared {
         } else {
             let content = bundle_of(found.digest());
             let loaded = self
-                .pull_bundle(name, &content, found, host, tenant)
+                .pull_bundle(name, &id, &content, found, host, tenant)
                 .await?;
             (content, loaded, Instant::now())
         };
@@ -163,6 +164,7 @@ impl Shared {
     async fn pull_bundle(
         self: &Arc<Self>,
         name: &str,
+        id: &str,
         content: &str,
         found: &Found,
         host: Option<&str>,
@@ -178,7 +180,18 @@ impl Shared {
             .store
             .begin_files()
             .map_err(|e| ImageFailure::pull(name, e))?;
-        let bundle = download(name, found.unpack(dir.path())).await?;
+        let base = match self.store.latest_bundle_beside(id) {
+            Some(content) => self.open_bundle(&content).await,
+            None => None,
+        };
+        let base = base.filter(|open| !open.is_suspect.load(Ordering::Relaxed));
+        let unpacking = found.unpack_beside(dir.path(), base.as_ref().map(|open| &open.bundle));
+        let unpacked = download(name, unpacking).await;
+        if let (Err(_), Some(open)) = (&unpacked, base) {
+            // It may have been damaged since it was opened.
+            open.is_suspect.store(true, Ordering::Relaxed);
+        }
+        let bundle = unpacked?;
         let kept = self
             .store
             .keep_directory(dir.path().to_owned(), content, bundle.bytes())

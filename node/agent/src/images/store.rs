@@ -235,6 +235,18 @@ impl Store {
         Some(named.content.clone())
     }
 
+    /// The most recently used bundle from the repository of the image `id`.
+    pub(super) fn latest_bundle_beside(&self, id: &str) -> Option<String> {
+        let (index, repository) = (self.index.lock(), id.split('@').next());
+        let names = index.names.values();
+        let bundles = names.filter(|named| {
+            named.content.ends_with(BUNDLE) && named.id.split('@').next() == repository
+        });
+        let latest =
+            bundles.max_by_key(|named| index.contents.get(&named.content).map(|one| one.used));
+        Some(latest?.content.clone())
+    }
+
     pub(super) async fn read(&self, content: &str) -> Option<Bytes> {
         let read = tokio::fs::read(self.path(content)).await;
         read.ok().map(Bytes::from)

@@ -11,6 +11,7 @@ use euston_shares::Tenant;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use tokio::sync::OnceCell;
 
@@ -61,6 +62,8 @@ impl Program {
 /// An unpacked image. It is not garbage-collected while a reference exists outside the cache.
 pub(crate) struct Unpacked {
     pub(crate) bundle: Bundle,
+    /// A pull that reused its layers has failed, so the next one does not.
+    pub(super) is_suspect: AtomicBool,
     /// Its key in the store.
     content: String,
     images: Weak<Shared>,
@@ -82,6 +85,7 @@ impl Shared {
         let warn = |error: &_| tracing::warn!(content, %error, "an unpacked image is damaged");
         let unpacked = Unpacked {
             bundle: bundle.inspect_err(warn).ok()?,
+            is_suspect: AtomicBool::new(false),
             content: content.to_owned(),
             images: Arc::downgrade(self),
             programs: Mutex::default(),

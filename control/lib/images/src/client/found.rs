@@ -192,13 +192,26 @@ impl Found {
     /// When the download fails, a digest does not match, the content is malformed or exceeds a
     /// limit, or the image has no Wasm program.
     pub async fn unpack(&self, dir: &Path) -> Result<Bundle, ImageError> {
+        self.unpack_beside(dir, None).await
+    }
+
+    /// The same, but links the layers that `base` has. The registry is not asked whether the caller may read those, so `base` must
+    /// come from the same repository.
+    ///
+    /// # Errors
+    /// As [`Found::unpack`].
+    pub async fn unpack_beside(
+        &self,
+        dir: &Path,
+        base: Option<&Bundle>,
+    ) -> Result<Bundle, ImageError> {
         let reader = &self.reader;
         let is_spin = match &self.parts.spin {
             Some(description) => self.unpack_spin(description, dir).await?,
             None => false,
         };
         if !is_spin {
-            self.unpack_files(dir).await?;
+            self.unpack_files(dir, base.map(|base| &*base.dir)).await?;
         }
         let (dir, config) = (dir.to_owned(), self.config.clone());
         let seal = move || {
@@ -265,11 +278,18 @@ impl Found {
     }
 
     #[inline(never)]
-    fn unpack_files<'a>(&'a self, dir: &'a Path) -> BoxFuture<'a, Result<(), ImageError>> {
+    fn unpack_files<'a>(
+        &'a self,
+        dir: &'a Path,
+        base: Option<&'a Path>,
+    ) -> BoxFuture<'a, Result<(), ImageError>> {
         Box::pin(async move {
             let reader = &self.reader;
-            let mut builder = apply_layers(reader, &self.parts.files, dir.to_owned()).await?;
-            if let Some(layer) = &self.parts.program {
+            let mut builder = apply_layers(reader, &self.parts.files, dir.to_owned(), base).await?;
+            let program = self.parts.program.clone();
+            let is_linked = (base.zip(program.as_ref()))
+                .is_some_and(|(base, layer)| rootfs::reuse::link_program(base, layer, dir));
+            if let Some(layer) = program.as_ref().filter(|_| !is_linked) {
                 let store = move |content: &mut dyn Read| {
                     builder.bare_program = Some(builder.store(content, None)?);
                     Ok(builder)
@@ -279,7 +299,11 @@ impl Found {
             let (dir, config) = (dir.to_owned(), self.config.clone());
             let write = move || {
                 builder.write(&dir.join(bundle::ROOT))?;
+                if let Some(layer) = &program {
+                    builder.record(&dir, layer).map_err(UnpackError::Write)?;
+                }
                 match builder.bare_program {
+                    _ if is_linked => Ok(()),
                     Some(file) => fs::rename(builder.path(file), dir.join(bundle::PROGRAM))
                         .map_err(UnpackError::Write),
                     None => spin::convert_file_system(&dir, &config),
@@ -347,9 +371,19 @@ async fn apply_layers(
     reader: &Reader,
     layers: &[Descriptor],
     scratch: PathBuf,
+    base: Option<&Path>,
 ) -> Result<Builder, ImageError> {
     let mut builder = reader.blocking(move || Builder::new_in(&scratch)).await?;
     for layer in layers {
+        if let Some(base) = base {
+            let (layer, base) = (layer.clone(), base.to_owned());
+            let reuse = move || Ok((builder.reuse(&layer, &base)?, builder));
+            let is_reused;
+            (is_reused, builder) = reader.blocking(reuse).await?;
+            if is_reused {
+                continue;
+            }
+        }
         let descriptor = layer.clone();
         let apply =
             move |content: &mut dyn Read| builder.apply(&descriptor, content).map(|()| builder);
@@ -399,7 +433,7 @@ impl FoundFiles {
     /// # Errors
     /// When the download fails, a digest does not match, or a layer is malformed or exceeds a limit.
     pub async fn unpack(&self, parent: &Path) -> Result<PathBuf, ImageError> {
-        let builder = apply_layers(&self.reader, &self.layers, parent.to_owned()).await?;
+        let builder = apply_layers(&self.reader, &self.layers, parent.to_owned(), None).await?;
         let root = parent.join(bundle::ROOT);
         self.reader
             .blocking(move || builder.write(&root).map(|()| root))
@@ -411,7 +445,7 @@ impl FoundFiles {
     /// # Errors
     /// As [`FoundFiles::unpack`], and those of `into`.
     pub async fn fetch<F: Files>(&self, mut into: F) -> Result<F, ImageError> {
-        let builder = apply_layers(&self.reader, &self.layers, std::env::temp_dir()).await?;
+        let builder = apply_layers(&self.reader, &self.layers, std::env::temp_dir(), None).await?;
         self.reader
             .blocking(move || builder.replay(&mut into).map(|()| into))
             .await

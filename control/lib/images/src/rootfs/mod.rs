@@ -5,6 +5,7 @@
 
 pub(crate) mod archive;
 mod error;
+pub(crate) mod reuse;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tree;
@@ -21,12 +22,14 @@ use tempfile::TempDir;
 use crate::files::{Entry, Files};
 use crate::layout::Descriptor;
 pub(crate) use error::UnpackError;
-use tree::{FileId, Node, Tree};
+use tree::{Change, FileId, Node, Tree};
 
 /// File contents of all layers together, including files that later layers remove.
 const BYTES_MAX: u64 = 4 << 30;
 /// Regular files of all layers together.
 const FILES_MAX: usize = 2 * tree::ENTRIES_MAX;
+/// The first layers of an image, whose listings are kept in memory so that a later image can [`reuse`] them.
+const LISTINGS_MAX: usize = 8;
 pub(crate) const WASM_MAGIC: &[u8] = b"\0asm";
 
 pub(crate) struct Builder {
@@ -34,6 +37,9 @@ pub(crate) struct Builder {
     scratch: TempDir,
     files: usize,
     bytes_left: u64,
+    /// Contents that are in another bundle.
+    borrowed: HashMap<FileId, PathBuf>,
+    listings: Vec<(Descriptor, reuse::Listing)>,
     /// A layer that is declared to be an archive and is an unnamed Wasm binary.
     pub(crate) bare_program: Option<FileId>,
 }
@@ -46,6 +52,8 @@ impl Builder {
             scratch: TempDir::new_in(parent).map_err(UnpackError::Write)?,
             files: 0,
             bytes_left: BYTES_MAX,
+            borrowed: HashMap::new(),
+            listings: Vec::new(),
             bare_program: None,
         })
     }
@@ -61,7 +69,7 @@ impl Builder {
         if !is_wasm && layer.is_archive(&head) {
             let store = |file: &mut dyn Read, modified| self.store(file, Some(modified));
             let changes = archive::read(&mut content, archive::LAYER_BYTES_MAX, store)?;
-            return self.tree.apply(changes);
+            return self.apply_changes(layer, changes);
         }
         let file = self.store(&mut content, None)?;
         if is_wasm && layer.title().is_none() {
@@ -74,22 +82,42 @@ impl Builder {
             .add(&tree::relative(Path::new(&name))?, Node::File(file))
     }
 
+    fn apply_changes(
+        &mut self,
+        layer: &Descriptor,
+        changes: Vec<(PathBuf, Change)>,
+    ) -> Result<(), UnpackError> {
+        let listing = reuse::listing(&changes).filter(|_| self.listings.len() < LISTINGS_MAX);
+        self.listings
+            .extend(listing.map(|listing| (layer.clone(), listing)));
+        self.tree.apply(changes)
+    }
+
+    fn next_id(&mut self) -> Result<FileId, UnpackError> {
+        if self.files >= FILES_MAX {
+            return Err(tree::too_many_entries());
+        }
+        self.files += 1;
+        Ok(self.files - 1)
+    }
+
+    fn charge(&mut self, bytes: u64) -> Result<(), UnpackError> {
+        self.bytes_left = self.bytes_left.checked_sub(bytes).ok_or_else(|| {
+            UnpackError::Invalid(format!("its files have more than {BYTES_MAX} bytes"))
+        })?;
+        Ok(())
+    }
+
     /// Stores a file's content. `modified` is in seconds since 1970.
     pub(crate) fn store(
         &mut self,
         content: &mut dyn Read,
         modified: Option<u64>,
     ) -> Result<FileId, UnpackError> {
-        if self.files >= FILES_MAX {
-            return Err(tree::too_many_entries());
-        }
-        let id = self.files;
-        self.files += 1;
+        let id = self.next_id()?;
         let mut file = File::create_new(self.path(id)).map_err(UnpackError::Write)?;
         let bytes = copy(&mut content.take(self.bytes_left + 1), &mut file)?;
-        self.bytes_left = self.bytes_left.checked_sub(bytes).ok_or_else(|| {
-            UnpackError::Invalid(format!("its files have more than {BYTES_MAX} bytes"))
-        })?;
+        self.charge(bytes)?;
         // Python compares it with the time recorded in `.pyc` files.
         if let Some(time) = modified.and_then(|s| UNIX_EPOCH.checked_add(Duration::from_secs(s))) {
             file.set_modified(time).map_err(UnpackError::Write)?;
@@ -99,7 +127,8 @@ impl Builder {
 
     /// Where a stored content is until the builder is dropped.
     pub(crate) fn path(&self, file: FileId) -> PathBuf {
-        self.scratch.path().join(file.to_string())
+        let borrowed = self.borrowed.get(&file).cloned();
+        borrowed.unwrap_or_else(|| self.scratch.path().join(file.to_string()))
     }
 
     /// Creates the directory `root` with the tree in it.

@@ -234,3 +234,37 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn only_a_layer_that_is_intact_is_reused() {
+    let dir = tempfile::tempdir().unwrap();
+    let layers = [
+        "lib/ lib/a=1 lib/empty/",
+        "b=2 c=3",
+        "b=4",
+        "link->lib",
+        "link/d=5",
+    ]
+    .map(|entries| {
+        let mut layer = descriptor(TAR_LAYER, json!({}));
+        layer.digest = Digest::of(entries.as_bytes());
+        (layer, archive(entries))
+    });
+    let mut first = Builder::new_in(dir.path()).unwrap();
+    for (layer, content) in &layers {
+        first.apply(layer, &mut &content[..]).unwrap();
+    }
+    first.write(&dir.path().join("root")).unwrap();
+    first
+        .record(dir.path(), &descriptor("", json!({})))
+        .unwrap();
+    drop(first);
+
+    let mut second = Builder::new_in(dir.path()).unwrap();
+    let reused = layers.map(|(layer, _)| second.reuse(&layer, dir.path()).unwrap());
+    assert_eq!(reused, [true, false, true, false, false]);
+    let mut listing = Listing::default();
+    second.replay(&mut listing).unwrap();
+    assert_eq!(listing.0.join(" "), "b=4 lib/ lib/a=1 lib/empty/");
+    assert_eq!(second.bytes_left, BYTES_MAX - 2);
+}

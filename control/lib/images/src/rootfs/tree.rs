@@ -112,6 +112,11 @@ impl Tree {
         Ok(())
     }
 
+    /// The node at exactly this path.
+    pub(super) fn get(&self, path: &Path) -> Option<&Node> {
+        self.nodes.get(path)
+    }
+
     /// Adds a node and its missing parents. Two directories merge; anything else is replaced.
     pub(crate) fn add(&mut self, path: &Path, node: Node) -> Result<(), UnpackError> {
         let path = self.resolve_parent(path)?;
