@@ -7,7 +7,7 @@ use crate::activator::CPU_BOUND;
 use crate::body::{Body, holding, plain};
 use crate::event::{EVENT_OPTIONS, EventDelivery};
 use crate::extensions::{
-    ForHttpPort, ForStandby, HasAlternative, Unrepeatable, sender, source_address,
+    ForHttpPort, ForStandby, HasAlternative, Unrepeatable, sender, sent_by, source_address,
 };
 use crate::handler::{Handlers, Undelivered};
 use crate::http_port::HttpPort;
@@ -37,6 +37,7 @@ use tokio_util::sync::CancellationToken;
 const EXPECTED_POLL: Duration = Duration::from_millis(10);
 
 const NOT_LISTENING: &str = "no container of a pod listens there";
+const STARTING: &str = "the pod is starting again";
 const NO_STANDBY: &str = "there is no pod and no warm standby";
 
 /// What listens on a port.
@@ -65,6 +66,7 @@ impl Delivery {
     /// What listens on a port of a pod of this node.
     pub(crate) fn listener(&self, at: SocketAddr) -> Listener {
         match self.handlers.get(at) {
+            Some(handler) if handler.is_starting() => Listener::None,
             Some(_) => Listener::Http,
             None if self.sockets.listener(at, true).is_some() => Listener::Socket,
             None => Listener::None,
@@ -104,7 +106,7 @@ impl Delivery {
         }
         if self.is_awaited(to) {
             if request.extensions().get::<HasAlternative>().is_some() {
-                return Err(refuse(request, "the pod is starting again"));
+                return Err(refuse(request, STARTING));
             }
             Box::pin(self.wait_for_pod(to)).await;
         }
@@ -185,6 +187,12 @@ impl Delivery {
         request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {
         match self.handlers.get(to) {
+            Some(handler)
+                if handler.is_starting()
+                    && request.extensions().get::<HasAlternative>().is_some() =>
+            {
+                Err(refuse(request, STARTING))
+            }
             Some(handler) => handler.handle(request).await,
             None => Box::pin(self.to_socket(to, request)).await,
         }
@@ -264,6 +272,9 @@ impl Delivery {
     ) -> Response<Body> {
         let pod = self.policies.peer(to.ip());
         let inbound = self.observer.inbound(from.as_ref(), &pod, &mut request);
+        if let Some(from) = from.clone() {
+            sent_by(&mut request, from);
+        }
         let mut outcome = self.deliver_unchecked(to, request).await;
         inbound.finish(&mut outcome);
         match outcome {

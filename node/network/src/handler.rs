@@ -40,6 +40,11 @@ pub trait HttpHandler: Send + Sync {
         0
     }
 
+    /// Whether requests would wait for its guest to listen.
+    fn is_starting(&self) -> bool {
+        false
+    }
+
     /// The number of requests that it still works on although their clients have left.
     fn unattended(&self) -> usize {
         0

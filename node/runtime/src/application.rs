@@ -163,7 +163,9 @@ impl Application {
             schedules.close();
         }
         if let Some(listener) = &self.0.listener {
-            listener.drain(at_most).await;
+            // A resident container drains as it stops, so that time remains for its shutdown handlers.
+            let share = if self.is_resident() { 8 } else { 1 };
+            listener.drain(at_most / share).await;
         }
         if let Some(subscriber) = &self.0.subscriber {
             let left = at_most.saturating_sub(began.elapsed());
@@ -192,6 +194,16 @@ impl Application {
     /// See [`Container::is_process`].
     pub fn is_process(&self) -> bool {
         self.0.container.is_process()
+    }
+
+    /// See [`Container::is_resident`].
+    pub fn is_resident(&self) -> bool {
+        self.0.container.is_resident()
+    }
+
+    /// See [`Container::is_occupied`].
+    pub fn is_occupied(&self) -> bool {
+        self.0.container.is_occupied()
     }
 
     /// See [`Container::listened`].
@@ -257,11 +269,12 @@ impl Application {
         self.0.is_replicated
     }
 
-    /// Whether a copy in another process can take over while this one finishes its requests: it only handles HTTP, and has
+    /// Whether a copy in another process can take over while this one finishes its requests: it only handles HTTP, is not resident, and has
     /// no SQLite database, which one process locks.
     pub fn can_overlap(&self) -> bool {
         let parts = &*self.0;
         parts.listener.is_some()
+            && !parts.container.is_resident()
             && !parts.has_sqlite
             && parts.schedules.is_none()
             && parts.subscriber.is_none()

@@ -91,6 +91,22 @@ impl ApplicationImage {
         self.triggers.contains(&COMMAND)
     }
 
+    /// Whether its guest runs from the container's start, and can end it: a command, or a resident server.
+    pub fn runs_at_start(&self) -> bool {
+        self.is_command()
+            || self
+                .components
+                .iter()
+                .any(|one| one.image.info().is_resident())
+    }
+
+    /// Turns a container's `command` and `args` into the arguments of its program.
+    pub fn complete_command(&self, command: &mut Vec<String>) {
+        if let [only] = &self.components[..] {
+            only.image.info().complete_command(command);
+        }
+    }
+
     /// Whether it has a handler for HTTP requests.
     pub(crate) fn serves_http(&self) -> bool {
         self.triggers.contains(&HTTP)
@@ -124,7 +140,7 @@ impl ApplicationImage {
 
     /// What a warm standby of it needs from its pod. `is_replicated` is [`crate::Application::is_replicated`].
     pub fn standby_needs(&self, is_replicated: bool) -> StandbyNeeds {
-        if self.triggers.iter().any(|trigger| trigger.needs_pod) {
+        if self.runs_at_start() || self.triggers.iter().any(|trigger| trigger.needs_pod) {
             return StandbyNeeds::Pod;
         }
         let needs = match &self.manifest {

@@ -11,7 +11,7 @@ use crate::triggers::http::Dispatcher;
 use async_trait::async_trait;
 use euston_network::internal::EventDelivery;
 use euston_network::{Body, CPU_BOUND, HttpHandler, SendError, Undelivered, plain, restore_scheme};
-use euston_sandbox::{Container, HandleError, HandlerStart, Permission};
+use euston_sandbox::{Container, HandleError, HandlerStart, PeerAddress, Permission};
 use euston_site::names;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
@@ -128,6 +128,11 @@ impl Listener {
     async fn forward(&self, mut request: Request<Body>) -> Result<Response<Body>, HandleError> {
         restore_scheme(&mut request);
         trace::attach(&mut request);
+        if self.container.is_resident()
+            && let Some(ip) = euston_network::source_address(&request)
+        {
+            request.extensions_mut().insert(PeerAddress(ip));
+        }
         let responding = async {
             match &self.dispatcher {
                 // Boxed, so that other containers' requests do not carry its state.
@@ -251,7 +256,9 @@ impl HttpHandler for Listener {
         // Count before checking the flag. `drain` sets the flag and then reads the count, so at
         // least one side sees the other.
         let _in_flight = InFlight::new(self);
-        if self.draining.load(Ordering::SeqCst) {
+        if self.draining.load(Ordering::SeqCst)
+            || self.container.is_resident() && self.container.exit().is_some()
+        {
             return Err(Undelivered::Refused {
                 request: Box::new(request),
                 why: "the pod is terminating",
@@ -339,6 +346,10 @@ impl HttpHandler for Listener {
             let _ = response.headers_mut().try_insert(&CPU_BOUND, answer.into());
         }
         Ok(response)
+    }
+
+    fn is_starting(&self) -> bool {
+        self.container.is_starting()
     }
 
     fn queued(&self) -> usize {

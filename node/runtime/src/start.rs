@@ -25,7 +25,9 @@ use euston_events_node::Links;
 use euston_interfaces::{Provider, uses};
 use euston_network::PodNet;
 use euston_network::traffic::Workload;
-use euston_sandbox::{ContainerSpec, Entry, Extensions, Image, Input, Queue, Runtime, SharedEnv};
+use euston_sandbox::{
+    ContainerSpec, Entry, Extensions, Image, Input, Queue, ResidentSpec, Runtime, SharedEnv,
+};
 use euston_shares::{Pool, Tenant};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
@@ -144,11 +146,15 @@ impl ContainerRuntime {
         let mounts = plan.components[0].backends.mounts.clone();
         let specs = plan.components.into_iter();
         let specs = specs.map(|one| common.spec(one, &resources)).collect();
+        let mut resident = ResidentSpec::default();
+        resident.workers = config.limits.workers;
+        if let Role::Pod { ports, .. } = &config.role {
+            resident.port = ports.first().copied().unwrap_or(resident.port);
+        }
         let container = self
             .sandboxes
             .for_tenant(&tenant)
-            .start_components(specs)
-            .await?;
+            .start_resident(specs, resident)?;
 
         let components: Components = ids.into_iter().zip(container.components()).collect();
         let tasks = Connections::start(plan.tasks, &components, &resources.output, &recorder);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use euston_sandbox_core::internal::{self, Purpose, RareBindings};
 use euston_sandbox_core::{
-    CodeSource, Container, ContainerSpec, Extensions, Image, ImageError, PoolPlan, RuntimeConfig,
-    RuntimeUsage, SandboxError, StartError,
+    CodeSource, Container, ContainerSpec, Extensions, Image, ImageError, PoolPlan, ResidentSpec,
+    RuntimeConfig, RuntimeUsage, SandboxError, StartError,
 };
 use euston_shares::Tenant;
 use tokio::runtime::Handle;
@@ -149,5 +149,17 @@ impl Runtime {
         components: Vec<(ContainerSpec, Extensions)>,
     ) -> Result<Container, StartError> {
         self.0.start_components(components).await
+    }
+
+    /// The same, with the settings that apply if the image [is resident](crate::ImageInfo::is_resident).
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub fn start_resident(
+        &self,
+        components: Vec<(ContainerSpec, Extensions)>,
+        resident: ResidentSpec,
+    ) -> Result<Container, StartError> {
+        self.0.start_resident(components, resident)
     }
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 wit_bindgen::generate!({
-    path: ["wit/poll.wit", "../../node/sandbox/wit/process.wit"],
+    path: ["../../node/sandbox/wit/poll.wit", "../../node/sandbox/wit/process.wit"],
     inline: "package examples:daemon; world daemon { import euston:process/signals@0.1.0; import euston:process/readiness@0.1.0; }",
     world: "examples:daemon/daemon",
     with: { "wasi:io/poll@0.2.12": wasip2::io::poll },

@@ -58,7 +58,11 @@ impl Artifact {
         let (guest, mut inputs) = match &source.project {
             Some(project) => (Guest::Spin(&project.app), project.inputs.clone()),
             None if source.is_only_site => (Guest::Site, Vec::new()),
-            None if Export::HTTP.is_in(exports) => (Guest::HttpHandler, vec![args.path.clone()]),
+            None if Export::HTTP.is_in(exports)
+                || source.info.as_ref().is_some_and(ImageInfo::is_resident) =>
+            {
+                (Guest::HttpHandler, vec![args.path.clone()])
+            }
             None if Export::MESSAGING.is_in(exports) && !Export::COMMAND.is_in(exports) => {
                 (Guest::MessageHandler, vec![args.path.clone()])
             }

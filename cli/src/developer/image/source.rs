@@ -88,7 +88,8 @@ impl Source {
             Some(guest) => (Some(guest.package), guest.info, guest.verdict),
             None => (None, None, Verdict::new(Vec::new(), Vec::new())),
         };
-        let serves_http = |info: &ImageInfo| Export::HTTP.is_in(&info.exports);
+        let serves_http =
+            |info: &ImageInfo| Export::HTTP.is_in(&info.exports) || info.is_resident();
         ensure!(
             !files.has_site() || info.as_ref().is_none_or(serves_http),
             "[static] requires a guest that handles HTTP requests, or none"

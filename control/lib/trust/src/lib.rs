@@ -44,10 +44,34 @@ impl Roots for RootCertStore {
 /// # Errors
 /// When rustls refuses the protocol versions.
 pub fn client(roots: impl Roots) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
+    client_with(roots, Checks::ChainAndName, rustls::DEFAULT_VERSIONS)
+}
+
+/// What a client verifies of a server's certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Checks {
+    /// Any certificate is accepted.
+    Nothing,
+    /// A trusted certificate for any name is accepted.
+    Chain,
+    /// Full verification.
+    ChainAndName,
+}
+
+/// As [`client`], for a guest that chooses the checks and the protocol versions.
+///
+/// # Errors
+/// When there is no version.
+pub fn client_with(
+    roots: impl Roots,
+    checks: Checks,
+    versions: &[&'static rustls::SupportedProtocolVersion],
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
     Ok(ClientConfig::builder_with_provider(PROVIDER.clone())
-        .with_safe_default_protocol_versions()?
+        .with_protocol_versions(versions)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Verifier(Box::new(roots)))))
+        .with_custom_certificate_verifier(Arc::new(Verifier(Box::new(roots), checks))))
 }
 
 /// Verifies the chain that a server presents.
@@ -61,6 +85,20 @@ pub fn verify(
     name: &ServerName<'_>,
     now: UnixTime,
 ) -> Result<(), Error> {
+    verify_with(Checks::ChainAndName, roots, leaf, intermediates, name, now)
+}
+
+fn verify_with(
+    checks: Checks,
+    roots: &dyn Roots,
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    name: &ServerName<'_>,
+    now: UnixTime,
+) -> Result<(), Error> {
+    if checks == Checks::Nothing {
+        return Ok(());
+    }
     let check = || {
         let parsed = ParsedCertificate::try_from(leaf)?;
         let algorithms = PROVIDER.signature_verification_algorithms.all;
@@ -77,7 +115,10 @@ pub fn verify(
                 false => Err(error),
             })
         })?;
-        rustls::client::verify_server_name(&parsed, name)
+        match checks {
+            Checks::Chain => Ok(()),
+            _ => rustls::client::verify_server_name(&parsed, name),
+        }
     };
     check().map_err(|error| rejection::explain(error, leaf, name))
 }
@@ -115,7 +156,7 @@ fn check_without_issuer(leaf: &[u8], now: UnixTime) -> Result<(), CertificateErr
     }
 }
 
-struct Verifier(Box<dyn Roots>);
+struct Verifier(Box<dyn Roots>, Checks);
 
 impl std::fmt::Debug for Verifier {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -132,7 +173,8 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        verify(&*self.0, leaf, intermediates, name, now).map(|()| ServerCertVerified::assertion())
+        verify_with(self.1, &*self.0, leaf, intermediates, name, now)
+            .map(|()| ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

@@ -26,6 +26,11 @@ impl Rejection {
         }
     }
 
+    /// The failed check.
+    pub fn reason(&self) -> &CertificateError {
+        &self.reason
+    }
+
     /// The failed check and the remedy, without an introduction.
     pub fn why(&self) -> String {
         let remedy = &self.remedy;

@@ -42,15 +42,38 @@ impl ProbeError {
 /// How often a TCP probe checks for a listener.
 const LISTEN_POLL: Duration = Duration::from_millis(10);
 
-/// Runs a probe once, with a timeout.
+/// How often a probe checks whether it waits behind requests.
+const OCCUPIED_POLL: Duration = Duration::from_millis(50);
+
+/// Runs a probe once. Its timeout pauses while a resident container is occupied, so that a slow request does not fail it.
 ///
 /// # Errors
 /// The message for the event.
-pub(crate) async fn check(
+pub(crate) async fn probe(
     target: Target<'_>,
-    check: &Check,
+    probe: &Check,
     timeout: Duration,
 ) -> Result<(), ProbeError> {
+    let application = &target.container.application;
+    let (Check::Http { path, .. }, true) = (probe, application.is_resident()) else {
+        return check(target, probe, timeout).await;
+    };
+    // The container's request timeout also bounds it.
+    let mut checking = Box::pin(check(target, probe, Duration::MAX));
+    let mut left = timeout;
+    while !left.is_zero() {
+        match tokio::time::timeout(OCCUPIED_POLL, &mut checking).await {
+            Ok(outcome) => return outcome,
+            Err(_) if application.is_occupied() => {}
+            Err(_) => left = left.saturating_sub(OCCUPIED_POLL),
+        }
+    }
+    Err(ProbeError::Failed(format!(
+        "Get {path:?}: no response within {timeout:?}"
+    )))
+}
+
+async fn check(target: Target<'_>, check: &Check, timeout: Duration) -> Result<(), ProbeError> {
     let at = |port: u16| match target.ip {
         Some(ip) => Ok(SocketAddr::new(ip, port)),
         None => Err(ProbeError::Errored("the pod has no address".into())),

@@ -8,7 +8,7 @@ use crate::images::{
     Unpacked, secrets,
 };
 use crate::pod::bound::BoundPod;
-use crate::pod::desired::PullPolicy;
+use crate::pod::desired::{DesiredContainer, PullPolicy};
 use crate::pod::state::HoldReason;
 use euston_client::{EventType, reference};
 use euston_interfaces::policy::{Capabilities, Mode};
@@ -52,10 +52,7 @@ pub(super) async fn prepare(
     };
     events.record("Pulled", message);
     let (application, launch) = match loaded {
-        LoadedImage::Program(image) => (
-            Arc::new(ApplicationImage::standalone(image, desired.chosen)),
-            None,
-        ),
+        LoadedImage::Program(image) => (Arc::new(standalone(image, desired)), None),
         // Boxed: thousands of containers may wait for an image above.
         LoadedImage::Bundle(unpacked) => {
             Box::pin(async {
@@ -63,7 +60,7 @@ pub(super) async fn prepare(
                 let environment =
                     setup::environment(launcher, &whole, &desired.name, dir, ip, since);
                 let (container, env) = environment.await.map_err(config_error)?;
-                let selected = select(unpacked, &container, &env, desired.chosen, events).await;
+                let selected = select(unpacked, &container, &env, desired, events).await;
                 let (application, launch) = selected.map_err(|(why, error)| {
                     if why == HoldReason::ImageInspect {
                         launcher.images.recheck_next_time(name);
@@ -81,6 +78,12 @@ pub(super) async fn prepare(
         application,
         launch,
     })
+}
+
+/// Arguments select the command of a program that also serves HTTP. For a resident one with a port, they select the server.
+fn standalone(program: Arc<Image>, desired: &DesiredContainer) -> ApplicationImage {
+    let is_server = desired.declares_ports && program.info().is_resident();
+    ApplicationImage::standalone(program, desired.chosen && !is_server)
 }
 
 /// Checks the capabilities of the image with the digest in `id`, and records an event for a violation that is tolerated.
@@ -113,7 +116,7 @@ async fn select(
     unpacked: Arc<Unpacked>,
     container: &k8s_openapi::api::core::v1::Container,
     env: &env::Env,
-    prefer_command: bool,
+    desired: &DesiredContainer,
     events: PodEvents<'_>,
 ) -> Result<(Arc<ApplicationImage>, ImageCommand), StartFailure> {
     let bad_image = |message| (HoldReason::ImageInspect, message);
@@ -148,7 +151,7 @@ async fn select(
                 .program(file, events.tenant(), Some(events))
                 .await
                 .map_err(bad_image)?;
-            let application = ApplicationImage::standalone(program, prefer_command);
+            let application = standalone(program, desired);
             (Arc::new(application.with_site(site)), args)
         }
     };

@@ -66,7 +66,7 @@ impl ContainerSetup {
         dir: &Path,
         attempt: i32,
     ) -> Result<Vec<Mount>, String> {
-        let is_command = image.application.is_command();
+        let runs_at_start = image.application.runs_at_start();
         let (mut root, mut system) = (None, Provided::default());
         if image.opens_files() {
             let mut files = image.files();
@@ -76,7 +76,7 @@ impl ContainerSetup {
                 system = launcher.system_files.provide(&self.mounted, files.as_ref());
             }
             // The node makes the TLS connections of handlers, and a copy would outlive a rotation.
-            let ca_bundle = system.ca_bundle.filter(|_| is_command);
+            let ca_bundle = system.ca_bundle.filter(|_| runs_at_start);
             if ca_bundle.is_some() {
                 launcher.system_files.written().await?;
             }
@@ -102,7 +102,7 @@ impl ContainerSetup {
                 system.mounts.extend(etc);
             }
         }
-        if let Some(root) = root.as_ref().filter(|_| is_command) {
+        if let Some(root) = root.as_ref().filter(|_| runs_at_start) {
             layer::make_now(root).await?;
         }
         let mut mounts = Vec::from_iter(root);
@@ -261,6 +261,14 @@ pub(super) async fn container(
     };
     if let Some(launch) = &image.launch {
         setup.apply(launch);
+    }
+    if setup
+        .container
+        .command
+        .as_ref()
+        .is_some_and(|words| !words.is_empty())
+    {
+        image.application.complete_command(&mut setup.args);
     }
     Ok(setup)
 }

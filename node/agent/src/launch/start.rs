@@ -48,7 +48,7 @@ pub(crate) struct ContainerStart<'a> {
 pub(crate) struct Running {
     pub(crate) live: LiveContainer,
     pub(crate) log: Arc<LogWriter>,
-    /// Commands only: other containers do not end by themselves.
+    /// Commands and resident servers only: other containers do not end by themselves.
     pub(crate) termination_message: Option<TerminationMessage>,
     /// It is being stopped because the capability policy changed.
     pub(crate) revoked: bool,
@@ -117,7 +117,7 @@ impl Launcher {
         if !image.opens_files() || !self.volumes.track(uid, pod, ip, Part::Tokens, false) {
             return Ok(None);
         }
-        if !image.application.is_command()
+        if !image.application.runs_at_start()
             && setup::starts_without_tokens(pod.spec(), &desired.name)
         {
             return Ok(Some(Arc::new(DeferredTokens::new(&self.volumes, uid))));
@@ -156,7 +156,7 @@ impl Launcher {
             .await;
         let mut mounts = mounts.map_err(config_error)?;
         let given = mounts.len();
-        let termination_message = image.application.is_command().then(|| {
+        let termination_message = image.application.runs_at_start().then(|| {
             let mounts = image.opens_files().then_some(&mut mounts);
             TerminationMessage::prepare(&setup.container, mounts, &own_dir, attempt)
         });

@@ -54,14 +54,14 @@ impl Stdin {
     /// Creates an open stdin, and the container's end of it.
     pub(crate) fn open(once: bool, tty: bool) -> (Arc<Self>, Input) {
         let (writer, reader) = tokio::io::duplex(STDIN_BYTES_MAX);
-        let stdin = Self {
-            writer: Mutex::new(Some(writer)),
-            once,
-            terminal: tty.then(parking_lot::Mutex::default),
-        };
         let input = match tty {
             true => Input::terminal(reader),
             false => Input::new(reader),
+        };
+        let stdin = Self {
+            writer: Mutex::new(Some(writer)),
+            once,
+            terminal: Terminal::of(&input).map(parking_lot::Mutex::new),
         };
         (Arc::new(stdin), input)
     }

@@ -3,6 +3,7 @@
 //! own terminal is in raw mode and does none of this.
 
 use bytes::Bytes;
+use euston_sandbox::{Echo, Input};
 
 /// Bytes of a line that is being typed, as on Linux; further ones ring the bell.
 const LINE_BYTES_MAX: usize = 4095;
@@ -20,6 +21,7 @@ const DELETE: u8 = 0x7f;
 #[derive(Debug, Default)]
 pub(crate) struct Terminal {
     line: Vec<u8>,
+    echo: Echo,
 }
 
 /// The result of processing some keys.
@@ -42,8 +44,24 @@ pub(crate) enum End {
 }
 
 impl Terminal {
+    /// `None` if the input is not a terminal.
+    pub(crate) fn of(input: &Input) -> Option<Self> {
+        Some(Self {
+            line: Vec::new(),
+            echo: input.echo()?,
+        })
+    }
+
     /// Takes what was typed.
     pub(crate) fn take(&mut self, keys: &[u8]) -> Typed {
+        let mut typed = self.edit(keys);
+        if !self.echo.is_on() {
+            typed.echo.clear();
+        }
+        typed
+    }
+
+    fn edit(&mut self, keys: &[u8]) -> Typed {
         let mut typed = Typed::default();
         for &key in keys {
             match key {

@@ -179,7 +179,7 @@ impl Worker {
                 ip,
                 container: &container,
             };
-            let outcome = hooks::check(target, &probe.check, probe.timeout).await;
+            let outcome = hooks::probe(target, &probe.check, probe.timeout).await;
             let misplaced = || hooks::listeners::misplaced(target, &probe.check);
             let misplaced = needs_pod_address.then(misplaced).flatten();
             let outcome = misplaced.map_or(outcome, Err);

@@ -3,10 +3,12 @@
 pub(crate) mod request_limits;
 mod reuse;
 pub(crate) mod subscriptions;
+mod workers;
 
 use euston_sandbox::Reuse;
 use k8s_openapi::api::core::v1::Pod;
 use request_limits::RequestLimits;
+use std::num::NonZeroUsize;
 
 /// The limits on the requests to a pod's containers, and on the reuse of their sandboxes.
 #[derive(Debug, Clone, Copy)]
@@ -15,6 +17,7 @@ pub struct Limits {
     pub(crate) reuse: Reuse,
     /// Whether `reuse` applies to WASI 0.2 handlers too.
     pub(crate) reuse_p2: bool,
+    pub(crate) workers: NonZeroUsize,
 }
 
 impl Limits {
@@ -27,6 +30,7 @@ impl Limits {
             requests: RequestLimits::of(pod.metadata.annotations.as_ref())?,
             reuse: reuse::of(pod)?,
             reuse_p2: reuse::is_requested(pod),
+            workers: workers::of(pod)?,
         })
     }
 }

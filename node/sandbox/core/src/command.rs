@@ -8,6 +8,7 @@ use crate::engine::LARGE_STACK_BYTES;
 use crate::error::StartError;
 use crate::exit::Exit;
 use crate::host::sockets::SOCKET_HANDLES_MAX;
+use crate::http::resident::Worker;
 use crate::image::{Command, Image, Linked};
 use crate::pool::SlotPermit;
 use crate::process::Process;
@@ -37,9 +38,12 @@ pub(crate) fn permits(host: &Host, cpu: &CpuAccount, image: &Image) -> Result<Pe
     })
 }
 
-/// Starts the command. Its exit is reported through [`Shared::conclude`].
+/// Starts the command. Its exit is reported through [`Shared::exited`].
 pub(crate) fn spawn(shared: &Arc<Shared>, process: Arc<Process>, permits: Permits) {
-    let token = shared.guests.token();
+    let token = match &shared.resident {
+        Some(resident) => resident.sandboxes.token(),
+        None => shared.guests.token(),
+    };
     let task = {
         let shared = Arc::clone(shared);
         async move {
@@ -54,10 +58,10 @@ pub(crate) fn spawn(shared: &Arc<Shared>, process: Arc<Process>, permits: Permit
             {
                 shared.note(&exit.message);
             }
-            shared.conclude(exit);
+            shared.exited(exit);
         }
     };
-    // `conclude` reports its exit.
+    // `exited` reports its exit.
     drop(task::spawn(Arc::clone(&shared.cpu), task));
 }
 
@@ -69,7 +73,7 @@ impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let message = "the host failed on this command; see the node's log";
-            self.0.conclude(Some(Exit::trapped(message.to_owned())));
+            self.0.exited(Some(Exit::trapped(message.to_owned())));
         }
     }
 }
@@ -119,15 +123,28 @@ async fn run(shared: Arc<Shared>) -> Exit {
 }
 
 /// Gives a component's sandbox what only commands have.
-fn configure(store: &mut Store<Guest>, shared: &Shared) {
+fn configure(store: &mut Store<Guest>, shared: &Arc<Shared>) {
     let info = shared.image.info();
     if uses(&info.imports, Provider::Sockets) {
         store.set_max_component_handles(store.max_component_handles() + SOCKET_HANDLES_MAX);
     }
     let guest = store.data_mut();
     guest.process.clone_from(&shared.process);
+    let mut share = u64::MAX;
+    if let Some(resident) = shared.resident.clone() {
+        share = shared.memory.limit() / resident.spec.workers.get() as u64;
+        let notifier = guest.readiness.get_or_insert_default().notifier.clone();
+        guest.worker = Some(Box::new(Worker::new(
+            Arc::clone(shared),
+            resident,
+            notifier,
+        )));
+    }
+    if info.is_resident() {
+        guest.hooks().make_resident();
+    }
     if info.imports_process() {
-        let bytes = guest.limits.available_bytes();
+        let bytes = guest.limits.available_bytes().min(share);
         Arc::make_mut(&mut guest.program).set_default(MEMORY_LIMIT_VARIABLE, bytes.to_string());
     }
 }

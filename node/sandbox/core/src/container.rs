@@ -12,6 +12,7 @@ use crate::http::body::Body;
 use crate::http::buffered::Gateway;
 use crate::http::gate::{Gate, Origin};
 use crate::http::p2::idle::IdleInstances;
+use crate::http::resident::{ALL_PORTS, Resident, ResidentSpec};
 use crate::http::reuse::warm::Warm;
 use crate::http::serve;
 use crate::http::slow_clients::SlowClients;
@@ -33,6 +34,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+/// The end of a grace period that a resident container keeps for its shutdown handlers, unless that is more than half.
+const SHUTDOWN_TIME: Duration = Duration::from_secs(10);
 
 /// What a container uses, now and since it started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -78,8 +82,9 @@ pub(crate) struct Shared {
     pub(crate) host: Arc<Host>,
     pub(crate) image: Arc<Image>,
     pub(crate) entry: Entry,
-    /// Set for a command.
+    /// Set for a command, and with `resident`.
     pub(crate) process: Option<Arc<Process>>,
+    pub(crate) resident: Option<Arc<Resident>>,
     pub(crate) gateway: Option<Arc<dyn Gateway>>,
     pub(crate) template: Template,
     pub(crate) output: Arc<dyn Output>,
@@ -119,13 +124,14 @@ pub(crate) fn start(
     host: &Arc<Host>,
     tenant: &Tenant,
     components: Vec<(ContainerSpec, Extensions)>,
+    resident: ResidentSpec,
 ) -> Result<Container, StartError> {
     let specs = || components.iter().map(|(spec, _)| spec);
     let several = components.len() > 1;
-    let Some(first) = specs()
-        .next()
-        .filter(|_| !several || specs().all(|spec| spec.entry == Entry::Http))
-    else {
+    let Some(first) = specs().next().filter(|_| {
+        !several
+            || specs().all(|spec| spec.entry == Entry::Http && !spec.image.info().is_resident())
+    }) else {
         return Err(StartError::Invalid {
             reason: "a container runs one command, or one or more handlers".to_owned(),
         });
@@ -148,10 +154,13 @@ pub(crate) fn start(
         tenant.clone(),
         Arc::clone(&host.node_memory),
     ));
-    let permits = match first.entry {
-        Entry::Command => Some(command::permits(host, &cpu, &first.image)?),
-        Entry::Http => None,
-    };
+    let resident =
+        (first.entry == Entry::Http && first.image.info().is_resident()).then_some(resident);
+    let commands = resident.map_or(usize::from(first.entry == Entry::Command), |one| {
+        one.workers.get()
+    });
+    let permits = (0..commands).map(|_| command::permits(host, &cpu, &first.image));
+    let permits = permits.collect::<Result<_, _>>()?;
     let accounts = Accounts {
         memory: MemoryAccounts {
             container: Arc::new(
@@ -189,6 +198,7 @@ pub(crate) fn start(
             image: spec.image,
             entry: spec.entry,
             process: None,
+            resident: None,
             output: spec.output,
             memory: Arc::clone(&accounts.memory.container),
             cpu: Arc::clone(&accounts.cpu),
@@ -212,12 +222,13 @@ pub(crate) fn start(
     let mut shared = all.remove(0);
     // Not collected in place, which would keep the larger allocation for each idle container.
     shared.others.extend(all.into_iter().map(Arc::new));
+    shared.resident = resident.map(Resident::new);
     Ok(shared.begin(permits))
 }
 
 fn check_spec(spec: &ContainerSpec, extensions: &Extensions) -> Result<(), StartError> {
     match extensions.gateway {
-        Some(_) if spec.image.has_large_stack => {
+        Some(_) if spec.image.has_large_stack || spec.image.info().is_resident() => {
             return Err(StartError::Invalid {
                 reason: "a command that imports euston:process cannot be run for each request"
                     .to_owned(),
@@ -292,20 +303,27 @@ impl Container {
     ///
     /// An HTTP container accepts no new requests, and those in flight are cancelled after `grace`.
     /// A command that [handles the stop signal](Self::handles_stop) is killed unless it exits within `grace`. Any other ends
-    /// immediately, like a process without a SIGTERM handler.
-    pub async fn stop(&self, grace: Duration) {
+    /// immediately, like a process without a SIGTERM handler. A resident container is drained, and then stopped as a command.
+    pub async fn stop(&self, mut grace: Duration) {
         let shared = &self.shared;
-        match shared.entry {
-            Entry::Command if shared.process.as_ref().is_some_and(|one| one.signal_stop()) => {
+        if shared.resident.is_some() {
+            shared.closing.store(true, Ordering::SeqCst);
+            shared.guests.close();
+            let (began, drain) = (Instant::now(), grace - SHUTDOWN_TIME.min(grace / 2));
+            let _ = tokio::time::timeout(drain, shared.guests.wait()).await;
+            grace = grace.saturating_sub(began.elapsed());
+        }
+        match &shared.process {
+            Some(process) if process.signal_stop() => {
                 if tokio::time::timeout(grace, self.wait()).await.is_err() {
                     let message = "it did not exit within the grace period after the stop signal";
                     shared.end(Exit::stopped(CODE_KILLED, message));
                 }
             }
-            Entry::Command => {
+            Some(_) => {
                 shared.end(Exit::stopped(CODE_TERMINATED, "stopped on request"));
             }
-            Entry::Http => {
+            None => {
                 for component in shared.components() {
                     component.closing.store(true, Ordering::SeqCst);
                     component.warm.close();
@@ -337,11 +355,34 @@ impl Container {
         self.shared.process.is_some() && self.shared.image.info().imports_process()
     }
 
-    /// Waits until a command has listened on one of these TCP ports, or on any if there are none. False if it ends first, or is
-    /// not a command.
+    /// Whether its requests go to sandboxes that last as long as it does.
+    pub fn is_resident(&self) -> bool {
+        self.shared.resident.is_some()
+    }
+
+    /// Whether it is resident, and a worker does not listen yet.
+    pub fn is_starting(&self) -> bool {
+        self.shared.is_starting()
+    }
+
+    /// Whether it is resident, and requests wait behind one that has a client and is within its deadline.
+    pub fn is_occupied(&self) -> bool {
+        self.shared
+            .resident
+            .as_ref()
+            .is_some_and(|one| one.is_occupied())
+    }
+
+    /// Waits until all workers listen, or until a command has listened on one of these TCP ports, or on any if there are none.
+    /// False if it ends first, or has only handlers.
     pub async fn listened(&self, ports: &[u16]) -> bool {
         let Some(process) = &self.shared.process else {
             return false;
+        };
+        let ports = if self.is_resident() {
+            &[ALL_PORTS]
+        } else {
+            ports
         };
         tokio::select! {
             biased;
@@ -391,7 +432,8 @@ impl Container {
     ///
     /// # Errors
     /// As [`Container::exec`].
-    pub fn exec_image(&self, image: Arc<Image>, exec: Exec) -> Result<Container, StartError> {
+    pub fn exec_image(&self, image: Arc<Image>, mut exec: Exec) -> Result<Container, StartError> {
+        image.info().complete_command(&mut exec.args);
         let parent = &self.shared;
         check_entry(&image, Entry::Command)?;
         check_strings(&exec.args)?;
@@ -404,7 +446,7 @@ impl Container {
             output,
             Gate::new(&parent.cpu.starts, 1, None),
         );
-        Ok(Shared { image, ..shared }.begin(Some(permits)))
+        Ok(Shared { image, ..shared }.begin(vec![permits]))
     }
 
     /// Starts a fresh instance of this HTTP container with `mounts`. It shares this container's
@@ -419,7 +461,7 @@ impl Container {
         mounts: Arc<[Mount]>,
     ) -> Result<Container, StartError> {
         let first = &self.shared;
-        if first.entry != Entry::Http {
+        if first.process.is_some() {
             return Err(StartError::NoSuchEntry {
                 wanted: "an HTTP server",
                 offered: "a running command",
@@ -433,7 +475,7 @@ impl Container {
             output,
             first.gate.again(&first.cpu.starts),
         );
-        Ok(shared.begin(None))
+        Ok(shared.begin(Vec::new()))
     }
 
     /// Changes its limits and CPU request while it runs; `None` means no limit or no request.
@@ -489,7 +531,10 @@ impl Container {
 
     /// The number of requests that wait for a CPU, for the concurrency limit, for memory or for a sandbox.
     pub fn queued(&self) -> usize {
-        self.shared.components().map(|one| one.gate.queued()).sum()
+        let gates = self.shared.components().map(|one| one.gate.queued());
+        gates
+            .chain(self.shared.resident.as_ref().map(|one| one.queued()))
+            .sum()
     }
 
     /// The number of handlers that still run although their callers left before the end of the response.
@@ -502,7 +547,7 @@ impl Container {
     /// be called at regular times: the window is between one and two of them long.
     pub fn mark(&self) {
         let shared = &self.shared;
-        if shared.guests.is_empty() {
+        if shared.guests.is_empty() && shared.resident.is_none() {
             shared
                 .components()
                 .for_each(|component| component.template.files.close());
@@ -530,6 +575,7 @@ impl Shared {
             image: Arc::clone(&self.image),
             entry,
             process: None,
+            resident: None,
             gateway: self.gateway.clone().filter(|_| entry == Entry::Http),
             template,
             output,
@@ -557,13 +603,24 @@ impl Shared {
         }
     }
 
-    /// Starts the container: a command immediately, with its pool permits; an HTTP server on its
-    /// first request.
-    fn begin(mut self, command: Option<command::Permits>) -> Container {
-        self.process = command.is_some().then(Arc::default);
+    pub(crate) fn is_starting(&self) -> bool {
+        self.resident.as_ref().is_some_and(|one| one.is_starting())
+    }
+
+    /// Starts the container: a command or its workers immediately, each with its pool permits; a handler on its first request.
+    fn begin(mut self, commands: Vec<command::Permits>) -> Container {
+        self.process = (!commands.is_empty()).then(Arc::default);
         let shared = Arc::new(self);
-        if let Some((process, permits)) = shared.process.clone().zip(command) {
-            command::spawn(&shared, process, permits);
+        for (process, permits) in shared.process.iter().cycle().zip(commands) {
+            command::spawn(&shared, Arc::clone(process), permits);
+        }
+        if let Some(resident) = shared.resident.clone() {
+            let owned = Arc::clone(&shared);
+            shared.host.spawn(async move {
+                if let Some(exit) = owned.unless_killed(resident.supervise(&owned)).await {
+                    owned.end(exit);
+                }
+            });
         }
         Container {
             _owner: Arc::new(Owner(Arc::clone(&shared))),
@@ -579,6 +636,9 @@ impl Shared {
         for component in self.components() {
             component.closing.store(true, Ordering::SeqCst);
         }
+        if let Some((resident, exit)) = self.resident.as_ref().zip(self.verdict.get()) {
+            resident.close(exit);
+        }
         self.kill.cancel();
         self.guests.close();
         let shared = Arc::clone(self);
@@ -591,15 +651,30 @@ impl Shared {
     /// Waits for the end of all requests and sandboxes; there must be no new ones.
     async fn idle(&self) {
         self.guests.wait().await;
+        if let Some(resident) = &self.resident {
+            resident.sandboxes.wait().await;
+        }
         for component in self.components() {
             component.idle_instances.close();
             component.warm.gone().await;
         }
     }
 
+    /// Called when the sandbox of a command or a worker is gone. `by_itself` is `None` if it was killed.
+    pub(crate) fn exited(self: &Arc<Self>, by_itself: Option<Exit>) {
+        let Some((resident, process)) = self.resident.as_ref().zip(self.process.as_ref()) else {
+            return self.conclude(by_itself);
+        };
+        if let Some(exit) =
+            by_itself.and_then(|own| resident.record_exit(own, process.is_stopping()))
+        {
+            self.end(exit);
+        }
+    }
+
     /// Publishes the exit status once all sandboxes are gone. `by_itself` applies unless the
     /// container was ended from outside first.
-    pub(crate) fn conclude(&self, by_itself: Option<Exit>) {
+    fn conclude(&self, by_itself: Option<Exit>) {
         let Some(exit) = self.verdict.get().cloned().or(by_itself) else {
             return;
         };

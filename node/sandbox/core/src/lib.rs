@@ -39,6 +39,9 @@ pub use self::http::buffered::Gateway;
 #[doc(hidden)]
 pub use self::http::gate::Probe;
 #[doc(hidden)]
+pub use self::http::resident::PeerAddress;
+pub use self::http::resident::ResidentSpec;
+#[doc(hidden)]
 pub use self::http::serve::HandlerStart;
 pub use compat::*;
 pub use component::Component;
@@ -65,8 +68,8 @@ pub use limits::Reservation;
 pub use plan::PoolPlan;
 pub use runtime::RuntimeConfig;
 pub use spec::{
-    ContainerSpec, Entry, Exec, Input, LogLevel, OutboundHttp, OutboundOptions, Output, Permission,
-    Queue, Reuse, Settings, SharedEnv, StdStream,
+    ContainerSpec, Echo, Entry, Exec, Input, LogLevel, OutboundHttp, OutboundOptions, Output,
+    Permission, Queue, Reuse, Settings, SharedEnv, StdStream,
 };
 pub use tally::{Outcome, RuntimeUsage};
 pub use trace::{RequestSpan, Traced};

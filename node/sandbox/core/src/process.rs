@@ -43,6 +43,10 @@ impl Process {
         self.signal.lock().is_handled()
     }
 
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.signal.lock().is_delivered
+    }
+
     /// Delivers the stop signal. Returns false if the guest does not handle it.
     pub(crate) fn signal_stop(&self) -> bool {
         let mut signal = self.signal.lock();

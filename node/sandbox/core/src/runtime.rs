@@ -9,6 +9,7 @@ use crate::host::Linkers;
 use crate::host::open_files::NodeFiles;
 use crate::host::rare::RareBindings;
 use crate::host::services::Extensions;
+use crate::http::resident::ResidentSpec;
 use crate::http::slow_clients::NODE_READ_AHEAD_BYTES;
 use crate::image::Image;
 use crate::image::baseline::{self, Baseline};
@@ -380,7 +381,15 @@ impl Runtime {
         &self,
         components: Vec<(ContainerSpec, Extensions)>,
     ) -> Result<Container, StartError> {
-        container::start(&self.inner, &self.tenant, components)
+        self.start_resident(components, ResidentSpec::default())
+    }
+
+    pub fn start_resident(
+        &self,
+        components: Vec<(ContainerSpec, Extensions)>,
+        resident: ResidentSpec,
+    ) -> Result<Container, StartError> {
+        container::start(&self.inner, &self.tenant, components, resident)
     }
 }
 

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::AsyncRead;
 
@@ -132,7 +133,24 @@ type Reader = Box<dyn AsyncRead + Send + Sync + Unpin>;
 #[derive(Clone, Default)]
 pub struct Input {
     reader: Option<Arc<Mutex<Option<Reader>>>>,
-    terminal: bool,
+    terminal: Option<Echo>,
+}
+
+/// Whether a terminal displays what is typed. Its guest turns that off for a password. Clones share the setting.
+#[derive(Debug, Clone, Default)]
+pub struct Echo {
+    is_off: Arc<AtomicBool>,
+}
+
+impl Echo {
+    /// The current setting.
+    pub fn is_on(&self) -> bool {
+        !self.is_off.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set(&self, is_on: bool) {
+        self.is_off.store(!is_on, Ordering::Relaxed);
+    }
 }
 
 impl Input {
@@ -140,20 +158,25 @@ impl Input {
     pub fn new(reader: impl AsyncRead + Send + Sync + Unpin + 'static) -> Self {
         Self {
             reader: Some(Arc::new(Mutex::new(Some(Box::new(reader))))),
-            terminal: false,
+            terminal: None,
         }
     }
 
     /// The same for input from a terminal. The guest learns only that it is one.
     pub fn terminal(reader: impl AsyncRead + Send + Sync + Unpin + 'static) -> Self {
         Self {
-            terminal: true,
+            terminal: Some(Echo::default()),
             ..Self::new(reader)
         }
     }
 
     pub(crate) fn is_terminal(&self) -> bool {
-        self.terminal
+        self.terminal.is_some()
+    }
+
+    /// The setting of its terminal, if it has one.
+    pub fn echo(&self) -> Option<Echo> {
+        self.terminal.clone()
     }
 
     pub(crate) fn take(&self) -> Option<Reader> {

@@ -11,9 +11,10 @@ use crate::host::process::Readiness;
 use crate::host::services::{Extensions, HostServices};
 use crate::host::sockets::{GuestSockets, SocketsView};
 use crate::host::stdio::{Sink, Source};
+use crate::http::resident::Worker;
 use crate::limits::{Limits, MemoryAccounts};
 use crate::process::Process;
-use crate::spec::{Exec, Input, Output, StdStream};
+use crate::spec::{Echo, Exec, Input, Output, StdStream};
 use crate::trace::TraceScope;
 use crate::{ContainerSpec, StartError};
 use std::sync::Arc;
@@ -171,6 +172,8 @@ impl Template {
                 cpu: Arc::clone(&self.accounts.cpu),
                 process: None,
                 readiness: None,
+                worker: None,
+                echo: self.input.echo(),
                 tls: None,
                 wasi,
                 spaces,
@@ -252,6 +255,9 @@ pub(crate) struct Guest {
     pub(crate) process: Option<Arc<Process>>,
     /// Created by the first use of `euston:process/readiness`.
     pub(crate) readiness: Option<Readiness>,
+    /// Set in a resident container.
+    pub(crate) worker: Option<Box<Worker>>,
+    pub(crate) echo: Option<Echo>,
     /// Created by the first use of `wasi:tls`.
     pub(crate) tls: Option<wasmtime_wasi_tls::WasiTlsCtx>,
     wasi: WasiCtx,

@@ -3,7 +3,7 @@
 use crate::{KeyValue, KeyValueError, Swapped, Versioned};
 use async_trait::async_trait;
 use bytes::Bytes;
-use http::{Extensions, HeaderMap};
+use http::HeaderMap;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
@@ -32,8 +32,13 @@ type Requests = Mutex<Vec<(u64, Traced)>>;
 pub(crate) struct TraceScope(Option<Arc<Requests>>);
 
 impl TraceScope {
-    pub(crate) fn enter(&mut self, id: u64, request: &Extensions) {
-        if let Some(traced) = request.get::<Traced>() {
+    /// A scope whose clones also see the first traced request.
+    pub(crate) fn shared() -> Self {
+        Self(Some(Arc::default()))
+    }
+
+    pub(crate) fn enter(&mut self, id: u64, traced: Option<&Traced>) {
+        if let Some(traced) = traced {
             let requests = self.0.get_or_insert_default();
             requests.lock().push((id, traced.clone()));
         }

@@ -24,6 +24,7 @@ mod old_guests;
 mod overload;
 mod process;
 mod proposals;
+mod resident;
 mod reuse;
 mod sockets;
 mod wasi03;

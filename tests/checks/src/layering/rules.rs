@@ -332,6 +332,7 @@ pub const ALLOWED: &[Rule] = &[
             "euston-databases",
             "euston-interfaces",
             "euston-platform",
+            "euston-trust",
             "fuzz-support",
         ],
         "the sandbox is independent of Kubernetes and network policy",

@@ -28,6 +28,7 @@ pub(super) async fn run(
         Some(typed) => (Input::new(typed), None),
         None => (Input::default(), None),
     };
+    let terminal = Terminal::of(&input);
     let exec = Exec {
         args,
         input,
@@ -38,8 +39,8 @@ pub(super) async fn run(
         Ok(command) => {
             let shown = show(&session, &pipe, tty);
             let typing = async {
-                if let Some((typed, keys)) = keys {
-                    type_into(typed, keys, &pipe, &command).await;
+                if let Some(((typed, keys), terminal)) = keys.zip(terminal) {
+                    type_into(terminal, typed, keys, &pipe, &command).await;
                 }
                 std::future::pending::<()>().await;
             };
@@ -63,8 +64,13 @@ pub(super) async fn run(
 }
 
 /// Passes on what is typed at a terminal, until the client or the command takes no more.
-async fn type_into(mut typed: Inbox, keys: DuplexStream, pipe: &Pipe, command: &Container) {
-    let mut terminal = Terminal::default();
+async fn type_into(
+    mut terminal: Terminal,
+    mut typed: Inbox,
+    keys: DuplexStream,
+    pipe: &Pipe,
+    command: &Container,
+) {
     let mut keys = Some(keys);
     while let Ok(Some(bytes)) = typed.next().await {
         let typed = terminal.take(&bytes);

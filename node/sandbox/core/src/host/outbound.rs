@@ -5,9 +5,9 @@ use crate::error::OutboundError;
 use crate::http::body::Body;
 use crate::http::memory_budget::HttpMemoryBudget;
 use crate::spec::{OutboundHttp, OutboundOptions};
-use crate::trace::TraceScope;
+use crate::trace::{TraceScope, Traced};
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
 use std::future::Future;
@@ -24,6 +24,8 @@ use wasmtime_wasi_http::{
 /// Exchanges one sandbox may have open at once; more fail with `connection-limit-reached`, which
 /// the guest can handle.
 const EXCHANGES_MAX: usize = 128;
+/// Each takes up to six of the sandbox's handles.
+const RESIDENT_EXCHANGES_MAX: usize = 512;
 
 /// The trace context headers (<https://www.w3.org/TR/trace-context/>).
 static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
@@ -36,6 +38,7 @@ pub(crate) struct Hooks {
     network: Arc<dyn OutboundHttp>,
     request_timeout: Duration,
     open: Arc<AtomicUsize>,
+    exchanges_max: usize,
     /// The trace headers of the current request.
     trace: Vec<(HeaderName, HeaderValue)>,
     pub(crate) scope: TraceScope,
@@ -48,6 +51,7 @@ impl Hooks {
             network: Arc::clone(network),
             request_timeout,
             open: Arc::new(AtomicUsize::new(0)),
+            exchanges_max: EXCHANGES_MAX,
             trace: Vec::new(),
             scope: TraceScope::default(),
             hoard: HttpMemoryBudget::default(),
@@ -60,14 +64,46 @@ impl Hooks {
 
     /// Begins a request. What the guest sends belongs to its trace, unless the guest names another.
     pub(crate) fn begin(&mut self, request: &http::Request<Body>) {
-        self.scope.leave(0);
-        self.scope.enter(0, request.extensions());
-        let request = request.headers();
         self.hoard.reset_bodies();
-        self.trace.clear();
+        self.enter(TraceContext::of(request.headers(), request.extensions()));
+    }
+
+    pub(crate) fn enter(&mut self, trace: TraceContext) {
+        self.scope.leave(0);
+        self.scope.enter(0, trace.span.as_ref());
+        self.trace = trace.headers;
+    }
+
+    /// Prepares a sandbox that serves all requests of its container.
+    pub(crate) fn make_resident(&mut self) {
+        self.exchanges_max = RESIDENT_EXCHANGES_MAX;
+        // A bucket keeps the scope with which it was opened.
+        self.scope = TraceScope::shared();
+    }
+}
+
+/// The trace of an incoming request.
+#[derive(Clone, Default)]
+pub(crate) struct TraceContext {
+    span: Option<Traced>,
+    headers: Vec<(HeaderName, HeaderValue)>,
+}
+
+impl TraceContext {
+    pub(crate) fn of(headers: &HeaderMap, extensions: &http::Extensions) -> Self {
         let names = [&TRACEPARENT, &TRACESTATE].into_iter();
-        let found = names.filter_map(|name| Some((name.clone(), request.get(name)?.clone())));
-        self.trace.extend(found);
+        let found = names.filter_map(|name| Some((name.clone(), headers.get(name)?.clone())));
+        Self {
+            span: extensions.get().cloned(),
+            headers: found.collect(),
+        }
+    }
+
+    pub(crate) fn inject(self, headers: &mut HeaderMap) {
+        match self.span {
+            Some(span) => span.0.inject(headers),
+            None => headers.extend(self.headers),
+        }
     }
 }
 
@@ -111,7 +147,7 @@ impl WasiHttpHooks for Hooks {
             request.extensions_mut().insert(traced);
         }
         let network = Arc::clone(&self.network);
-        let exchange = Exchange::open(&self.open);
+        let exchange = Exchange::open(&self.open, self.exchanges_max);
         // A call is not cut short while the request that caused it may still wait.
         let default = self
             .request_timeout
@@ -184,10 +220,10 @@ fn error_code(error: OutboundError) -> Error {
 struct Exchange(Arc<AtomicUsize>);
 
 impl Exchange {
-    fn open(count: &Arc<AtomicUsize>) -> Option<Self> {
+    fn open(count: &Arc<AtomicUsize>, max: usize) -> Option<Self> {
         let exchange = Self(Arc::clone(count));
         // Over the limit, dropping `exchange` undoes the increment.
-        (count.fetch_add(1, Ordering::Relaxed) < EXCHANGES_MAX).then_some(exchange)
+        (count.fetch_add(1, Ordering::Relaxed) < max).then_some(exchange)
     }
 }
 

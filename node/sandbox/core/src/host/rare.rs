@@ -6,7 +6,7 @@
 
 use wasmtime::component::Linker;
 
-use super::{databases, llm, secrets, spin1, tls, wasi_2023};
+use super::{databases, llm, process, secrets, spin1, tls, wasi_2023};
 use crate::state::Guest;
 
 /// Links those interfaces.
@@ -19,6 +19,7 @@ impl RareBindings {
     pub fn compile_here() -> Self {
         Self(|linker| {
             tls::link(linker)?;
+            process::tls::link(linker)?;
             secrets::link(linker)?;
             llm::link(linker)?;
             databases::postgres::link(linker)?;

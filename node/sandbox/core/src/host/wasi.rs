@@ -71,6 +71,7 @@ pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     for version in std::iter::once("0.2.0").chain(euston_interfaces::WASI_P2_CANDIDATES) {
         file_writes::p2::link(&mut linker.instance(&format!("wasi:filesystem/types@{version}"))?)?;
     }
+    super::process::link_timer(&mut linker.instance("wasi:clocks/monotonic-clock@0.2.0")?)?;
     file_writes::p3::link(&mut linker.instance("wasi:filesystem/types@0.3.0")?)?;
     linker.allow_shadowing(false);
     super::http_client::link(linker)

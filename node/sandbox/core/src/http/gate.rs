@@ -28,6 +28,8 @@ const QUEUE_FACTOR: usize = 4;
 const QUEUED_MAX: usize = 5_000;
 /// The default limit on waiting for a CPU, and for a slot.
 const QUEUE_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The default limit on waiting for the workers of a resident container, one of whose requests may block all others.
+const WORKER_WAIT_MAX: Duration = Duration::from_secs(30);
 /// The `Retry-After` of a rejected request.
 pub(super) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -155,7 +157,8 @@ impl Gate {
     pub(super) fn has_many_uploads(&self, shared: &Shared) -> bool {
         let uploads = shared.slow_clients.uploads();
         uploads >= UPLOADS_MAX.min(self.concurrent.div_ceil(2))
-            || uploads as u64 * shared.estimate.bytes() > shared.memory.limit() / 2
+            || shared.resident.is_none()
+                && uploads as u64 * shared.estimate.bytes() > shared.memory.limit() / 2
     }
 
     pub(super) fn has_room(&self) -> bool {
@@ -218,8 +221,9 @@ impl Gate {
         priority: Priority,
         deadline: Instant,
     ) -> Result<Permits, HandleError> {
-        let may_shed =
-            shared.cpu.may_run() && !(self.is_explicit() && self.waiting_for_sandboxes() > 0);
+        let may_shed = shared.cpu.may_run()
+            && !shared.is_starting()
+            && !(self.is_explicit() && self.waiting_for_sandboxes() > 0);
         let mut turn = pin!(self.starts.start(priority, may_shed));
         let (mut began, mut lacks_memory) = (Instant::now(), false);
         loop {
@@ -234,11 +238,12 @@ impl Gate {
             lacks_memory |= self.waiting_for_memory.load(Ordering::Relaxed) > 0;
             let (patience, error) = match lacks_memory {
                 true => (MEMORY_WAIT_MAX, NO_MEMORY),
+                false if shared.resident.is_some() => (WORKER_WAIT_MAX, BUSY),
                 false => (QUEUE_WAIT_MAX, BUSY),
             };
             if !shared.cpu.may_run() {
                 began = until;
-            } else if self.starts.is_full() {
+            } else if self.starts.is_full() || shared.resident.is_some() {
                 self.evict_slow_clients(shared);
             }
             if is_refused || until >= began + self.patience(patience) {

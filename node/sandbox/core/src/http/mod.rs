@@ -7,6 +7,7 @@ pub(crate) mod gate;
 pub(crate) mod gather;
 pub(crate) mod memory_budget;
 pub(crate) mod p2;
+pub(crate) mod resident;
 pub(crate) mod reuse;
 pub(crate) mod serve;
 pub(crate) mod slow_clients;

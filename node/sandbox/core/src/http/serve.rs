@@ -6,7 +6,7 @@ use crate::error::HandleError;
 use crate::http::body::{Body, BoxError};
 use crate::http::gate::{Origin, Probe, RETRY_AFTER};
 use crate::http::slow_clients::{Direction, ReadAhead};
-use crate::http::{buffered, p2, reuse};
+use crate::http::{buffered, p2, resident, reuse};
 use crate::image::Http;
 use crate::limits::Limits;
 use crate::runtime::FOREVER;
@@ -96,7 +96,12 @@ fn dispatch(
         (Some(Http::P3(pre)), _) => {
             task::in_box(|| reuse::handle(shared, pre, token, request, origin, deadline))
         }
-        (None, _) => Box::pin(async { Err(HandleError::Stopped) }),
+        (None, _) => match &shared.resident {
+            Some(workers) => {
+                task::in_box(|| resident::handle(shared, workers, token, request, origin, deadline))
+            }
+            None => Box::pin(async { Err(HandleError::Stopped) }),
+        },
     }
 }
 
@@ -114,7 +119,9 @@ async fn receive(
         return Ok(request);
     }
     let has_length = request.headers().contains_key(header::CONTENT_LENGTH);
-    if (has_length && is_explicit || !is_grpc && shared.gate.has_many_uploads(shared))
+    // A slow upload would hold a worker that blocks.
+    let has_few_handlers = is_explicit || shared.resident.is_some();
+    if (has_length && has_few_handlers || !is_grpc && shared.gate.has_many_uploads(shared))
         && let Some(permit) = shared.host.read_ahead.try_acquire(&shared.cpu.tenant, 0)
     {
         let mut body = ReadAhead::new(std::mem::take(request.body_mut()), permit);

@@ -1,6 +1,7 @@
 //! Reads a binary's kind, imports and exports without an engine.
 
 use crate::error::ImageError;
+use euston_interfaces::Export;
 use std::collections::HashSet;
 use wasmparser::{
     BinaryReader, ComponentExternName, ComponentType, ComponentTypeDeclaration, Encoding, Parser,
@@ -35,6 +36,22 @@ impl ImageInfo {
     pub(crate) fn imports_process(&self) -> bool {
         let mut imports = self.imports.iter();
         imports.any(|name| name.starts_with("euston:process/"))
+    }
+
+    /// Whether it is a command that takes HTTP requests through `euston:process/server`. Its sandboxes last as long as its container.
+    pub fn is_resident(&self) -> bool {
+        let mut imports = self.imports.iter();
+        imports.any(|name| name.starts_with("euston:process/server@"))
+            && Export::COMMAND.is_in(&self.exports)
+    }
+
+    /// A resident program is an interpreter, whose arguments are a whole command line such as `python manage.py`. This puts its own
+    /// name before one that lacks it.
+    #[doc(hidden)]
+    pub fn complete_command(&self, command: &mut Vec<String>) {
+        if self.is_resident() && command.first().is_none_or(|name| !name.ends_with(".wasm")) {
+            command.insert(0, "app.wasm".to_owned());
+        }
     }
 
     /// Whether a guest made from it can open files. Most servers cannot: they import no call for that.

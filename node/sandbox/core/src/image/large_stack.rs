@@ -60,7 +60,8 @@ pub(crate) fn applies(wasm: &[u8], info: &ImageInfo) -> bool {
         other => other.is_ok(),
     };
     info.imports_process()
-        && !(Entries::of(info).http || Handlers::is_exported(info) || exports_p3(info, COMMAND))
+        && (info.is_resident() || !Entries::of(info).http)
+        && !(Handlers::is_exported(info) || exports_p3(info, COMMAND))
         && Parser::new(0).parse_all(wasm).all(is_synchronous)
 }
 

@@ -45,7 +45,7 @@ const PAGE_BYTES: u64 = 64 << 10;
 /// What an image can be run as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Entries {
-    /// It exports `wasi:http/incoming-handler@0.2`, `wasi:http/handler@0.3` or Spin 1's handler.
+    /// It exports `wasi:http/incoming-handler@0.2`, `wasi:http/handler@0.3` or Spin 1's handler, or [is resident](ImageInfo::is_resident).
     pub http: bool,
     /// It exports `wasi:cli/run` of 0.2 or 0.3, or is a core module with `_start`.
     pub command: bool,
@@ -56,7 +56,7 @@ impl Entries {
     pub fn of(info: &ImageInfo) -> Self {
         match info.kind {
             ImageKind::Component => Self {
-                http: Export::HTTP.is_in(&info.exports),
+                http: Export::HTTP.is_in(&info.exports) || info.is_resident(),
                 command: Export::COMMAND.is_in(&info.exports),
             },
             ImageKind::Module => Self {
@@ -230,8 +230,7 @@ impl Image {
                 let required = component.resources_required();
                 let pre = linkers.resolve(&component).map_err(incompatible)?;
                 let handlers = Handlers::link(&info, &pre).map_err(incompatible)?;
-                let http = entries
-                    .http
+                let http = (entries.http && !info.is_resident())
                     .then(|| Http::link(&info, pre.clone()))
                     .transpose()
                     .map_err(incompatible)?;

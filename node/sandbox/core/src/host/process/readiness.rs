@@ -25,7 +25,8 @@ enum WatchError {
 
 #[derive(Default)]
 pub(crate) struct Readiness {
-    queue: Arc<Mutex<Queue>>,
+    pub(crate) notifier: Notifier,
+    pub(super) wakes_next_timer: bool,
     /// Kept between waits: postponing a timer takes no lock and wakes no thread.
     timer: Option<Pin<Box<Sleep>>>,
 }
@@ -36,42 +37,120 @@ struct Queue {
     waiter: Option<Waker>,
 }
 
-struct Watch {
-    queue: Arc<Mutex<Queue>>,
-    token: u32,
-    is_reported: AtomicBool,
-}
+/// Queues tokens for a sandbox.
+#[derive(Clone, Default)]
+pub(crate) struct Notifier(Arc<Mutex<Queue>>);
 
-impl Wake for Watch {
-    fn wake(self: Arc<Self>) {
-        if self.is_reported.swap(true, Ordering::Relaxed) {
-            return;
-        }
-        let mut queue = self.queue.lock();
-        queue.tokens.push_back(self.token);
+impl Notifier {
+    pub(crate) fn report(&self, token: u32) {
+        let mut queue = self.0.lock();
+        queue.tokens.push_back(token);
         let waiter = queue.waiter.take();
         drop(queue);
         if let Some(waiter) = waiter {
             waiter.wake();
         }
     }
+
+    /// Removes a token that has become useless. A guest that always has work may never collect it.
+    pub(crate) fn forget(&self, token: u32) {
+        self.0.lock().tokens.retain(|other| *other != token);
+    }
+
+    /// Reports `token` at the first wake-up.
+    pub(crate) fn waker(&self, token: u32) -> Waker {
+        self.watch(token).into()
+    }
+
+    fn watch(&self, token: u32) -> Arc<Watch> {
+        Arc::new(Watch {
+            notifier: self.clone(),
+            token,
+            is_reported: AtomicBool::new(false),
+        })
+    }
+
+    pub(super) fn check_room(&self) -> wasmtime::Result<()> {
+        match self.0.lock().tokens.len() < TOKENS_MAX {
+            true => Ok(()),
+            false => Err(WatchError::Full.into()),
+        }
+    }
+}
+
+struct Watch {
+    notifier: Notifier,
+    token: u32,
+    is_reported: AtomicBool,
+}
+
+impl Wake for Watch {
+    fn wake(self: Arc<Self>) {
+        if !self.is_reported.swap(true, Ordering::Relaxed) {
+            self.notifier.report(self.token);
+        }
+    }
+}
+
+/// A pollable that is ready while a token is queued, and from its deadline.
+pub(super) struct AnyToken {
+    notifier: Notifier,
+    deadline: Option<Instant>,
+}
+
+#[async_trait::async_trait]
+impl wasmtime_wasi::p2::Pollable for AnyToken {
+    async fn ready(&mut self) {
+        // The waker must not stay behind: that of a watch would refer to its own queue.
+        struct Waiting<'a>(&'a Notifier);
+        impl Drop for Waiting<'_> {
+            fn drop(&mut self) {
+                self.0.0.lock().waiter = None;
+            }
+        }
+        let _waiting = Waiting(&self.notifier);
+        let token = poll_fn(|cx| {
+            let mut queue = self.notifier.0.lock();
+            if !queue.tokens.is_empty() {
+                return Poll::Ready(());
+            }
+            queue.waiter = Some(cx.waker().clone());
+            Poll::Pending
+        });
+        match self.deadline {
+            Some(deadline) if deadline <= Instant::now() => {}
+            Some(deadline) => tokio::time::timeout_at(deadline, token)
+                .await
+                .unwrap_or_default(),
+            None => token.await,
+        }
+    }
 }
 
 impl Readiness {
+    pub(super) fn subscribe(&self) -> AnyToken {
+        AnyToken {
+            notifier: self.notifier.clone(),
+            deadline: None,
+        }
+    }
+
+    /// The timer that `wake-next-timer` has asked for, if any.
+    pub(super) fn timer(&mut self, duration: Duration) -> Option<AnyToken> {
+        (std::mem::take(&mut self.wakes_next_timer) && !duration.is_zero()).then(|| AnyToken {
+            deadline: Instant::now().checked_add(duration),
+            ..self.subscribe()
+        })
+    }
+
     /// Polls `ready` once and drops it. Its source must keep the waker.
     pub(super) fn watch(
         &self,
         ready: impl Future<Output = wasmtime::Result<()>>,
         token: u32,
     ) -> wasmtime::Result<()> {
-        if self.queue.lock().tokens.len() >= TOKENS_MAX {
-            return Err(WatchError::Full.into());
-        }
-        let watch = Arc::new(Watch {
-            queue: Arc::clone(&self.queue),
-            token,
-            is_reported: AtomicBool::new(false),
-        });
+        self.notifier.check_room()?;
+        let watch = self.notifier.watch(token);
         let waker = Waker::from(Arc::clone(&watch));
         let polled = pin!(ready).poll(&mut Context::from_waker(&waker))?;
         match polled {
@@ -88,7 +167,7 @@ impl Readiness {
     pub(super) async fn wait(&mut self, mut timeout: Option<Duration>, max: usize) -> Vec<u32> {
         let has_timeout = timeout.is_some();
         poll_fn(|cx| {
-            let mut queue = self.queue.lock();
+            let mut queue = self.notifier.0.lock();
             if !queue.tokens.is_empty() || timeout == Some(Duration::ZERO) {
                 let count = max.min(queue.tokens.len());
                 return Poll::Ready(queue.tokens.drain(..count).collect());
@@ -106,7 +185,7 @@ impl Readiness {
             ready!(timer.as_mut().poll(cx));
             // A timer belongs to one set of threads, which the guest may have left.
             self.timer = None;
-            self.queue.lock().waiter = None;
+            self.notifier.0.lock().waiter = None;
             Poll::Ready(Vec::new())
         })
         .await

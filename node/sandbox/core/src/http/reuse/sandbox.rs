@@ -406,7 +406,7 @@ async fn call(
             .data_mut()
             .hooks()
             .scope
-            .enter(id, request.extensions());
+            .enter(id, request.extensions().get());
         // The sender does not need the outcome of reading the request's body.
         let (request, _) = Request::from_http(store.data_mut().http().hooks, request);
         request
