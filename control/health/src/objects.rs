@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolume, Secret};
 use k8s_openapi::api::networking::v1::Ingress;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::certificates::{Cache, Parsed};
 use crate::report::Subject;
@@ -333,14 +333,28 @@ pub(crate) struct Condition {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 pub(crate) struct Container {
+    pub(crate) name: String,
+    pub(crate) ready: bool,
+    pub(crate) last_state: ContainerState,
     pub(crate) state: ContainerState,
 }
 
 #[derive(Default, Deserialize)]
 pub(crate) struct ContainerState {
     pub(crate) waiting: Option<Condition>,
+    pub(crate) running: Option<IgnoredAny>,
+    pub(crate) terminated: Option<Termination>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Termination {
+    pub(crate) exit_code: i32,
+    pub(crate) reason: String,
+    pub(crate) message: String,
+    pub(crate) finished_at: Option<Timestamp>,
 }
 
 #[derive(Default, Deserialize)]

@@ -10,6 +10,9 @@ pub const PATH: &str = "/euston/v1/status";
 /// Returns only [`Cluster::servers`], and queries no node.
 pub const SERVERS_PATH: &str = "/euston/v1/status/servers";
 
+/// The [`Problem::reason`] that quotes a failed probe.
+pub const PROBE_FAILING: &str = "ProbeFailing";
+
 /// Guests choose the text of some messages.
 const MESSAGE_BYTES_MAX: usize = 500;
 

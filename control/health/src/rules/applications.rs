@@ -16,7 +16,7 @@ use crate::report::Severity::{self, Failure, Warning};
 use crate::report::{Problem, Subject};
 
 /// How long a pod may be unready without a known cause, as in a cold start.
-const START_SECONDS: i64 = 10;
+pub(super) const START_SECONDS: i64 = 10;
 /// Fewer failed requests count only if they are at least half of all.
 const FAILED_MIN: u64 = 3;
 /// One failed request in this many is a failure, as for the alert `EustonWorkloadErrors`.
@@ -161,7 +161,7 @@ pub(super) fn blockage(pod: &Object) -> Option<String> {
     ))
 }
 
-fn unready_since(pod: &Object) -> Option<Timestamp> {
+pub(super) fn unready_since(pod: &Object) -> Option<Timestamp> {
     let changed = pod
         .condition("Ready", "False")
         .and_then(|ready| ready.last_transition_time);

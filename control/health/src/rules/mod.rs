@@ -5,6 +5,7 @@
 mod applications;
 mod causes;
 mod clocks;
+mod containers;
 mod dependencies;
 mod gateways;
 mod groups;
@@ -82,6 +83,7 @@ pub(crate) fn survey(facts: &Facts, stop: Option<&str>) -> Survey {
     clocks::check(facts, &mut problems);
     machines::check(facts, &mut cluster, &mut problems);
     applications::check(facts, &pods, &usage, &mut problems);
+    containers::check_probes(facts, &pods, &mut problems);
     dependencies::check(facts, &mut problems);
     protections::check(facts, &mut problems);
     reachability::check(facts, &mut problems);
@@ -92,6 +94,8 @@ pub(crate) fn survey(facts: &Facts, stop: Option<&str>) -> Survey {
         true => symptoms::check(facts, &mut problems),
         false => symptoms::Resources::new(),
     };
+    // After the general rules, because a past exit must not hide a present symptom.
+    containers::check_exits(facts, &pods, &mut problems);
     // The cluster's problems stay in the order of the checks, which puts causes before their effects.
     problems.sort_by_cached_key(|one| {
         let is_listed = !one.subject.namespace.is_empty() || one.subject.kind == "Node";

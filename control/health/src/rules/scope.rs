@@ -6,7 +6,7 @@ use super::Survey;
 use super::servers::{NO_DATA_QUORUM, NO_QUORUM, OVER_QUOTA};
 use super::symptoms::RECURRING;
 use crate::objects::{INGRESS, KINDS};
-use crate::report::{Counts, Problem, Report};
+use crate::report::{Counts, PROBE_FAILING, Problem, Report};
 
 /// The right to list this resource shows the machines. That on nodes would include every agent.
 pub(crate) const COMPONENTS: &str = "componentstatuses";
@@ -38,7 +38,7 @@ impl Scope<'_> {
             .resources
             .get(&(problem.subject.clone(), problem.reason.clone()));
         source.is_none_or(|(group, resource)| may_list(group, resource))
-            && (problem.reason != RECURRING || may_list("", "events"))
+            && (![RECURRING, PROBE_FAILING].contains(&&*problem.reason) || may_list("", "events"))
     }
 
     pub(crate) fn report(&self, survey: &Survey) -> Report {

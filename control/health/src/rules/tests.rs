@@ -1,5 +1,6 @@
 //! Each case changes a healthy cluster of three servers, an agent and one application.
 
+mod containers;
 mod general;
 
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use crate::facts::Webhook;
 const JOB: &str = "batch/Job";
 const WIDGET: &str = "example.com/Widget";
 
-fn ago(seconds: i64) -> Timestamp {
+pub(super) fn ago(seconds: i64) -> Timestamp {
     NOW.parse::<Timestamp>().unwrap() - jiff::SignedDuration::from_secs(seconds)
 }
 
