@@ -4,12 +4,14 @@
 //!   their results into events.
 //! - [`listening`] makes a server ready when it listens, and [`stop`] stops a container.
 //! - [`confine`] stops containers when the capability policy changes.
+//! - [`ignored`] warns about annotations without effect.
 //! - [`returning`] keeps a pod in its Services while it starts again in a new process of the node.
 //! - [`report`] publishes the pod's state; [`end`] cleans up.
 
 mod act;
 mod confine;
 mod end;
+mod ignored;
 mod listening;
 mod report;
 mod results;

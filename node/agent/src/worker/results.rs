@@ -194,6 +194,9 @@ impl Worker {
         let generation = slot.generation;
         slot.fault = None;
         slot.running = Some(running);
+        if attempt == 0 {
+            self.warn_of_ignored_annotations();
+        }
         if attempt == 0 && index + 1 == self.slots.len() {
             let took = self
                 .context

@@ -166,6 +166,10 @@ pub(super) const SECTIONS: &[Section] = &[
                 ],
                 "the pod network has no CNI plugins",
             ),
+            (
+                &["metadata.annotations[euston.dev/http-ports]"],
+                "set it on the Service",
+            ),
         ],
         ..DEFAULT
     },
@@ -197,6 +201,43 @@ pub(super) const SECTIONS: &[Section] = &[
             ],
             "nodes cannot mount it, so a container that uses it does not start",
         )],
+        ..DEFAULT
+    },
+    Section {
+        kinds: &[
+            ("apps", "Deployment", ""),
+            ("apps", "StatefulSet", ""),
+            ("apps", "DaemonSet", ""),
+            ("batch", "Job", ""),
+            ("batch", "CronJob", ""),
+        ],
+        // A controller may copy its own annotations to both places.
+        applies: |object| {
+            object
+                .get("metadata")
+                .and_then(|meta| meta.get("ownerReferences"))
+                .is_none()
+        },
+        rows: &[
+            (
+                &["metadata.annotations[euston.dev/http-ports]"],
+                "set it on the Service",
+            ),
+            (
+                &[
+                    "metadata.annotations[euston.dev/request-timeout-seconds]",
+                    "metadata.annotations[euston.dev/response-start-timeout-seconds]",
+                    "metadata.annotations[euston.dev/idle-timeout-seconds]",
+                    "metadata.annotations[euston.dev/response-size-limit]",
+                    "metadata.annotations[euston.dev/requests-at-once]",
+                    "metadata.annotations[euston.dev/delivery-paths]",
+                    "metadata.annotations[euston.dev/sandbox-requests]",
+                    "metadata.annotations[euston.dev/sandbox-requests-at-once]",
+                    "metadata.annotations[euston.dev/workers]",
+                ],
+                "set it on the pod template",
+            ),
+        ],
         ..DEFAULT
     },
     Section {

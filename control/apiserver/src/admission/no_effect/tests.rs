@@ -62,6 +62,23 @@ fn a_warning_has_the_path_of_the_setting() {
 }
 
 #[test]
+fn an_annotation_on_the_wrong_object_causes_a_warning() {
+    let keys = ["euston.dev/http-ports", "euston.dev/delivery-paths"];
+    let [ports, paths] = keys.map(|key| format!("metadata.annotations[{key}]"));
+    let object = json!({"metadata": {"annotations": {keys[0]: "80", keys[1]: "/"}}});
+    check("", "Pod", &object, &[&ports]);
+    check("apps", "Deployment", &object, &[&ports, &paths]);
+    let set = json!({"spec": {"template": object}});
+    check(
+        "apps",
+        "StatefulSet",
+        &set,
+        &[&format!("spec.template.{ports}")],
+    );
+    check("", "Service", &object, &[]);
+}
+
+#[test]
 fn defaults_and_restrictions_that_are_met_cause_no_warning() {
     let pod = json!({"spec": {
         "hostPID": false, "dnsPolicy": "ClusterFirst", "dnsConfig": {}, "os": {"name": "linux"},
