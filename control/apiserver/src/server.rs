@@ -30,7 +30,7 @@ use crate::registry::Registry;
 use crate::resources::builtin;
 use crate::resources::table::Table;
 use crate::storage::encryption::Encryption;
-use crate::storage::{CachedKind, CachedObjects, Storage};
+use crate::storage::{CachedKind, CachedObjects, StartupRetry, Storage};
 use crate::{custom, maintenance, servers};
 
 /// The dependencies of an API server.
@@ -81,7 +81,8 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
-    /// Loads the caches, creates the initial objects and starts maintenance.
+    /// Loads the caches, creates the initial objects and starts maintenance. While the store is slow or has no leader, it
+    /// keeps trying until the store stops or [`Config::shutdown`] is cancelled.
     ///
     /// # Errors
     /// If the store cannot be read or written.
@@ -107,11 +108,12 @@ impl ApiServer {
     }
 
     async fn assemble(config: Config, options: Options) -> Result<Self> {
-        let storage =
-            Storage::start(config.store, options.encryption, config.shutdown.clone()).await?;
-        let storage = Arc::new(storage);
-        let kinds = builtin().into_iter().map(Arc::new).collect();
-        let table = Arc::new(Table::new(storage.attach(kinds).await?));
+        let (store, shutdown) = (&config.store, &config.shutdown);
+        let retry = StartupRetry { store, shutdown };
+        let start = || Storage::start(store.clone(), options.encryption.clone(), shutdown.clone());
+        let storage = Arc::new(retry.run(start).await?);
+        let attach = || storage.attach(builtin().into_iter().map(Arc::new).collect());
+        let table = Arc::new(Table::new(retry.run(attach).await?));
         let cache = |group: &str, plural: &str| {
             table
                 .row_of(group, plural)
@@ -131,7 +133,8 @@ impl ApiServer {
                     .run_until_cancelled_owned(oidc.run()),
             );
         }
-        let access = Arc::new(Access::start(&table, &storage, keys_url, oidc).await?);
+        let start = || Access::start(&table, &storage, keys_url.clone(), oidc.clone());
+        let access = Arc::new(retry.run(start).await?);
         let ips = cache("networking.k8s.io", "ipaddresses")?;
         let networks = cache("networking.k8s.io", "servicecidrs")?;
         let addresses = ServiceAddresses::new(cache("", "services")?, ips, networks);
@@ -195,7 +198,7 @@ impl ApiServer {
                 .as_ref()
                 .map(|proxy| proxy.ca_pem.clone()),
         };
-        bootstrap::run(&registry, &basics).await?;
+        retry.run(|| bootstrap::run(&registry, &basics)).await?;
         let mut follower =
             custom::Follower::new(registry.clone(), definitions.clone(), caller.clone());
         if let Err(error) = follower.catch_up().await {

@@ -17,6 +17,7 @@ mod images;
 mod keyvalue;
 mod once;
 mod presence;
+mod startup_retry;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +39,7 @@ pub use image_usage::Location;
 pub use images::ImageCatalog;
 pub use keyvalue::{KeyValue, Limits, PendingWrite, Reader};
 pub use presence::ServerChanges;
+pub use startup_retry::StartupRetry;
 
 use euston_model::error::{ApiError, Result};
 use euston_model::kind::Kind;

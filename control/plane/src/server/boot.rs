@@ -163,10 +163,15 @@ pub async fn start(
             ),
         }
     }
-    let plane = Box::pin(Plane::start(of_plane, &mut parts, |api, data| {
+    let starting = Box::pin(Plane::start(of_plane, &mut parts, |api, data| {
         operations.routes(api, data).merge(code)
-    }))
-    .await?;
+    }));
+    // The start waits for the store, which stays unavailable if this server is removed meanwhile.
+    let plane = tokio::select! {
+        biased;
+        plane = starting => plane?,
+        retired = watch.retired() => return Err(retired.into()),
+    };
     operations.start(config.backups, &plane, &mut parts)?;
     let ending = plane.ending();
     parts.spawn("retirement check", async move {
