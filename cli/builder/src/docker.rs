@@ -1,5 +1,7 @@
 //! Finds a project's Dockerfile.
 
+use std::collections::BTreeMap;
+
 use euston_project::Invalid;
 use euston_project::dockerfile::{Dockerfile, Entry};
 
@@ -24,11 +26,14 @@ pub(crate) fn read(tree: &Tree, path: &str) -> Result<Dockerfile, Invalid> {
         .iter()
         .any(|name| tree.has(&join(parent(path), name)));
     let context = if is_module { parent(path) } else { "" };
-    let entry = |source: &str| match join(context, source) {
-        source if tree.has(&source) => Some(Entry::File),
-        source => tree.below(&source).next().map(|_| Entry::Directory),
-    };
-    let mut dockerfile = Dockerfile::parse(tree.text(path), &entry)?;
+    let mut entries = BTreeMap::from([(String::new(), Entry::Directory)]);
+    for file in tree.below(context) {
+        let file = file[context.len()..].trim_start_matches('/');
+        let directories = file.match_indices('/').map(|(end, _)| &file[..end]);
+        entries.extend(directories.map(|path| (path.to_owned(), Entry::Directory)));
+        entries.insert(file.to_owned(), Entry::File);
+    }
+    let mut dockerfile = Dockerfile::parse(tree.text(path), &entries)?;
     for file in &mut dockerfile.files {
         file.source = join(context, &file.source);
     }

@@ -7,7 +7,7 @@ use euston_project::{ImageConfig, Protocol};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::tree::{Tree, extension, file_name, is_dockerfile, is_within, join};
+use crate::tree::{Tree, extension, file_name, is_comment, is_dockerfile, is_within, join};
 use crate::{docker, go};
 
 /// `euston deploy` passes it in `PORT`.
@@ -16,6 +16,17 @@ const DEFAULT_PORT: u16 = 8080;
 const BUILD_FILES: &[&str] = &["go.mod", "go.sum", "Cargo.toml", "Cargo.lock"];
 /// Words of commands that write sources or embedded files.
 const GENERATORS: &[&str] = &["generate", "protoc", "swag", "make", "npm", "yarn", "pnpm"];
+/// In Go and Rust, these precede the address of a listener.
+const LISTENS: &[&str] = &[
+    "Serve(\"",
+    "ServeTLS(\"",
+    "Listen(\"",
+    ".Run(\"",
+    ".Start(\"",
+    "Addr:\"",
+    "bind(",
+    "SocketAddr::from(",
+];
 
 #[derive(Debug, Default)]
 pub(super) struct Service {
@@ -44,15 +55,7 @@ impl Service {
             );
         }
         service.tables = image_tables(&dockerfile.config) + &table("files", &files);
-        let of_variable = dockerfile
-            .config
-            .env
-            .get("PORT")
-            .and_then(|text| text.parse().ok());
-        let chosen = (of_variable.filter(|port| *port != 0))
-            .or(port.filter(|port| dockerfile.ports.contains(port)))
-            .or(dockerfile.ports.first().copied())
-            .or(port);
+        let chosen = service.choose_port(tree, code, port, &dockerfile);
         let problem = match (chosen, protocol) {
             (None, None) => Some(
                 "found no server, so it is kept running as a worker; replace `worker` with `port` if it listens, or remove it to run it once".to_owned(),
@@ -85,6 +88,41 @@ impl Service {
         service
     }
 
+    /// `ENV PORT` overrides a default of the code, but not a fixed address.
+    fn choose_port(
+        &mut self,
+        tree: &Tree,
+        code: &str,
+        of_code: Option<u16>,
+        dockerfile: &Dockerfile,
+    ) -> Option<u16> {
+        let (exposed, variable) = (&dockerfile.ports, dockerfile.config.env.get("PORT"));
+        let variable = variable.and_then(|text| text.rsplit(':').next()?.parse::<u16>().ok());
+        let Some(variable) = variable.filter(|port| *port != 0) else {
+            let confirmed = of_code.filter(|port| exposed.contains(port));
+            return confirmed.or(exposed.first().copied()).or(of_code);
+        };
+        let sources = tree.sources(&[extension(code)]);
+        let lines = || {
+            sources
+                .iter()
+                .flat_map(|(_, text)| text.lines())
+                .filter(|line| !is_comment(line))
+        };
+        let mut words =
+            lines().flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && c != '_'));
+        let is_read = words.any(|word| word == "PORT");
+        let is_fixed = |port: &u16| {
+            exposed.contains(port) && !exposed.contains(&variable)
+                || lines().any(|line| listens_on(line, *port))
+        };
+        let fixed = of_code.filter(|port| *port != variable && !is_read && is_fixed(port));
+        self.warnings.extend(fixed.map(|port| {
+            format!("{code}: it listens on {port}, and no use of PORT was found; if it reads that, change `port` to {variable}")
+        }));
+        fixed.or(Some(variable))
+    }
+
     fn read_dockerfile(
         &mut self,
         tree: &Tree,
@@ -111,8 +149,12 @@ impl Service {
         let warnings = dockerfile.warnings.iter();
         self.warnings
             .extend(warnings.map(|(line, text)| format!("{path}:{line}: {text}")));
-        if tree.has(".dockerignore") && files.values().any(|source| !tree.has(source)) {
-            self.warnings.push(".dockerignore: it does not apply to the directories under [files]; check that they have no private files".to_owned());
+        let has_matches = (dockerfile.files.iter())
+            .any(|one| one.is_match && files.contains_key(&one.destination));
+        if tree.has(".dockerignore")
+            && (has_matches || files.values().any(|source| !tree.has(source)))
+        {
+            self.warnings.push(".dockerignore: it does not apply to [files]; check that they include no private files".to_owned());
         }
         let words = docker::builds(tree);
         if let Some(word) = words
@@ -145,6 +187,13 @@ impl Service {
     }
 }
 
+/// Whether a line of code passes this port to a listener as a literal.
+fn listens_on(line: &str, port: u16) -> bool {
+    let line = line.replace(char::is_whitespace, "");
+    LISTENS.iter().any(|call| line.contains(call))
+        && (line.contains(&format!(":{port}\"")) || line.contains(&format!(",{port})")))
+}
+
 /// The sources by their destinations.
 fn files(
     tree: &Tree,
@@ -155,12 +204,22 @@ fn files(
         matches!(extension(path), "go" | "rs") || BUILD_FILES.contains(&file_name(path))
     };
     let mut files = BTreeMap::new();
+    let code_matches = copies
+        .iter()
+        .filter(|one| one.is_match && is_code(&one.source));
+    let code_lines = BTreeSet::from_iter(code_matches.map(|one| one.line));
     for Copied {
         line,
         source,
         destination,
+        is_match,
     } in copies.iter().rev().filter(|one| !is_code(&one.source))
     {
+        if *is_match && code_lines.contains(line) {
+            let text = "this copy is left out, because it has source code; list what the service reads from it under [files]";
+            warnings.push((*line, text.to_owned()));
+            continue;
+        }
         let reason = if tree.below(source).any(is_code) {
             "it has source code; list what the service reads from it under [files]"
         } else if file_name(source).contains(".env") {
@@ -169,6 +228,8 @@ fn files(
             "its destination is taken; list its files under [files]"
         } else {
             files.insert(destination.clone(), source.clone());
+            let text = "[files] lists the present matches of its pattern; add later ones there";
+            warnings.extend(is_match.then(|| (*line, text.to_owned())));
             continue;
         };
         warnings.push((*line, format!("./{source} is left out, because {reason}")));
@@ -252,6 +313,37 @@ mod tests {
                 "{lines}: {warnings:?}"
             );
         }
+    }
+
+    #[test]
+    fn the_port_variable_does_not_override_a_fixed_address() {
+        for (path, code, exposed, expected) in [
+            ("main.go", "ListenAndServe(\":81\", nil) // DB_PORT", 83, 81),
+            ("main.go", "Addr:    \":81\",", 83, 81),
+            ("main.go", "address := \":81\"", 81, 81),
+            ("main.rs", "SocketAddr::from(([0, 0, 0, 0], 81))", 83, 81),
+            ("main.go", "cmp.Or(os.Getenv(\"PORT\"), \"81\")", 81, 83),
+            ("main.go", "viper.SetDefault(\"port\", 81)", 83, 83),
+        ] {
+            let dockerfile = format!("FROM a\nENV PORT=83\nEXPOSE {exposed}");
+            let tree = Tree(
+                [
+                    (path.into(), code.into()),
+                    ("Dockerfile".into(), dockerfile),
+                ]
+                .into(),
+            );
+            let keys = Service::new(&tree, path, Some(81), Some(Protocol::Http)).keys;
+            assert_eq!(File::parse(&keys).unwrap().port, Some(expected), "{code}");
+        }
+    }
+
+    #[test]
+    fn a_pattern_adds_its_matches_unless_it_selects_code() {
+        let lines = "COPY go.* /a/\nCOPY * /b/\nCOPY web/*.html /c/";
+        let (file, warnings) = settings(lines, Some(80), Some(Protocol::Http));
+        assert_eq!(file.files, [("/c/a.html".to_owned(), "web/a.html".into())]);
+        assert_eq!(warnings.len(), 2, "{warnings:?}");
     }
 
     #[test]

@@ -86,8 +86,10 @@ pub fn env_file(data: &[u8]) {
 /// If a warning names a line that does not exist, a value exceeds the limit, or a path leaves the context or the image.
 pub fn dockerfile(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
-    let entry = |path: &str| [Entry::Directory, Entry::File].get(path.len() % 3).copied();
-    let file = Dockerfile::parse(&text, &entry).unwrap_or_default();
+    let directories = ["", "a", "web"].map(|path| (path.to_owned(), Entry::Directory));
+    let files = ["a/a", "a/é", "é", "shop.yaml"].map(|path| (path.to_owned(), Entry::File));
+    let entries = directories.into_iter().chain(files).collect();
+    let file = Dockerfile::parse(&text, &entries).unwrap_or_default();
     let lines = 1..=text.split('\n').count();
     assert!(file.warnings.iter().all(|(line, _)| lines.contains(line)));
     assert!(
@@ -97,6 +99,7 @@ pub fn dockerfile(data: &[u8]) {
             .all(|value| value.len() <= words::VALUE_BYTES_MAX)
     );
     for copied in file.files {
+        assert!(entries.contains_key(&copied.source));
         assert!(!copied.source.starts_with('/') && copied.destination.starts_with('/'));
         assert!(
             (copied.source + &copied.destination)

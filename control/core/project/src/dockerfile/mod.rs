@@ -3,9 +3,13 @@
 //! Follows <https://docs.docker.com/reference/dockerfile/>. A base image is assumed to set no entrypoint or working directory.
 
 mod stage;
+mod start;
 #[cfg(test)]
 pub(crate) mod tests;
+mod wildcard;
 pub(crate) mod words;
+
+use std::collections::BTreeMap;
 
 use parse_dockerfile::{Command, Instruction};
 
@@ -32,6 +36,8 @@ pub struct Copied {
     pub source: String,
     /// Absolute.
     pub destination: String,
+    /// Whether a wildcard has selected it.
+    pub is_match: bool,
 }
 
 /// The result of a build.
@@ -48,11 +54,11 @@ pub struct Dockerfile {
 }
 
 impl Dockerfile {
-    /// `entry` looks up a path of the build context.
+    /// `entries` are the relative paths of the build context, whose root is the empty one.
     ///
     /// # Errors
     /// If it cannot be parsed, or the file is too large.
-    pub fn parse(text: &str, entry: &dyn Fn(&str) -> Option<Entry>) -> Result<Self, Invalid> {
+    pub fn parse(text: &str, entries: &BTreeMap<String, Entry>) -> Result<Self, Invalid> {
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         let parsed = parse_dockerfile::parse(&text).map_err(|error| Invalid {
             line: error.line().max(1),
@@ -66,7 +72,7 @@ impl Dockerfile {
         let mut context = Context {
             text: &text,
             escape: escape.map_or('\\', |one| one.value.value),
-            entry,
+            entries,
             globals: Stage::default(),
             stages: Vec::new(),
         };

@@ -1,24 +1,19 @@
 //! The effect of each instruction on a build stage.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use parse_dockerfile::{
-    Command, Flag, FromInstruction, HealthcheckArguments, Instruction, Keyword, Source,
-};
+use parse_dockerfile::{Flag, FromInstruction, HealthcheckArguments, Instruction, Keyword, Source};
 
+use super::start::{Start, file_name, is_wrapper};
 use super::words::{self, Variables};
-use super::{Copied, Dockerfile, Entry};
+use super::{Copied, Dockerfile, Entry, wildcard};
 use crate::image::{ImageConfig, names_program, resolve};
 use crate::values;
 
 /// Programs that start the service in turn.
 const LAUNCHERS: &[&str] = &[
-    "tini",
-    "dumb-init",
     "env",
-    "gosu",
-    "su-exec",
     "dockerize",
     "supervisord",
     "go",
@@ -36,11 +31,13 @@ const SYSTEM_FILES: &[&str] = &[
 ];
 /// Further variables count as unknown, which bounds the memory of a stage.
 const VARIABLES_MAX: usize = 500;
+/// A stage with more copies expands no wildcards.
+const TRANSFERS_MAX: usize = 1000;
 
 pub(super) struct Context<'a> {
     pub(super) text: &'a str,
     pub(super) escape: char,
-    pub(super) entry: &'a dyn Fn(&str) -> Option<Entry>,
+    pub(super) entries: &'a BTreeMap<String, Entry>,
     /// Has the arguments before the first stage.
     pub(super) globals: Stage,
     pub(super) stages: Vec<Stage>,
@@ -58,39 +55,6 @@ impl Context<'_> {
     }
 }
 
-/// An `ENTRYPOINT` or `CMD`.
-#[derive(Clone)]
-struct Start {
-    line: usize,
-    /// `None` if it needs a shell.
-    words: Option<Vec<String>>,
-    is_shell: bool,
-}
-
-impl Start {
-    fn new(line: usize, command: &Command, escape: char) -> Self {
-        let (words, is_shell) = match command {
-            Command::Exec(list) => {
-                let list = Vec::from_iter(list.value.iter().map(|word| &*word.value));
-                match list[..] {
-                    ["sh" | "/bin/sh", "-c", script] => (words::plain_command(script), true),
-                    _ => (Some(list.into_iter().map(str::to_owned).collect()), false),
-                }
-            }
-            Command::Shell(script) => {
-                let script = script.value.replace(&format!("{escape}\n"), "");
-                (words::plain_command(script.trim()), true)
-            }
-            _ => (None, true),
-        };
-        Self {
-            line,
-            words,
-            is_shell,
-        }
-    }
-}
-
 /// One source of a `COPY` or `ADD`.
 #[derive(Clone)]
 struct Transfer {
@@ -99,6 +63,7 @@ struct Transfer {
     source: Option<String>,
     destination: String,
     is_from_stage: bool,
+    is_match: bool,
 }
 
 #[derive(Clone, Default)]
@@ -167,7 +132,7 @@ impl Stage {
             }
             Instruction::Entrypoint(one) => {
                 let start = Start::new(line(&one.entrypoint), &one.arguments, context.escape);
-                self.entrypoint = Some(start);
+                self.entrypoint = (!start.is_empty()).then_some(start);
                 self.cmd = self.cmd.take().filter(|_| self.has_own_cmd);
             }
             Instruction::Copy(one) => self.copy(line(&one.copy), &one.options, &one.src, &one.dest.value, context),
@@ -249,27 +214,53 @@ impl Stage {
                 );
             };
             let path = resolve("/", &path);
-            let source = match from {
-                Some(_) if SYSTEM_FILES.contains(&path.as_str()) => continue,
-                Some(name) => {
-                    (context.stage(&name.value)).and_then(|stage| stage.origin(&path, context))
-                }
-                None => Some(path[1..].to_owned()),
-            };
-            let entry = source.as_deref().and_then(context.entry);
-            let mut destination = self.absolute(target);
-            if entry != Some(Entry::Directory)
-                && (target.ends_with('/') || self.is_directory(&destination))
-            {
-                destination = resolve(&destination, file_name(&path));
+            if from.is_some() && SYSTEM_FILES.contains(&path.as_str()) {
+                continue;
             }
-            self.transfers.push(Transfer {
-                line,
-                source: entry.and(source),
-                destination,
-                is_from_stage: from.is_some(),
-            });
+            let stage = from.and_then(|name| context.stage(&name.value));
+            let is_match = wildcard::is_pattern(&path) && self.transfers.len() < TRANSFERS_MAX;
+            let matches = match from {
+                _ if !is_match => None,
+                Some(_) => stage.and_then(|stage| wildcard::select(&path, stage.paths(context))),
+                None => {
+                    wildcard::select(&path, context.entries.keys().map(|one| resolve("/", one)))
+                }
+            };
+            let paths = matches.unwrap_or_else(|| [path].into());
+            let directory = self.absolute(target);
+            let is_directory =
+                target.ends_with('/') || paths.len() > 1 || self.is_directory(&directory);
+            for path in paths {
+                let source = match from {
+                    Some(_) => stage.and_then(|stage| stage.origin(&path, context)),
+                    None => Some(path[1..].to_owned()),
+                };
+                let entry = source.as_ref().and_then(|path| context.entries.get(path));
+                let destination = match is_directory && entry != Some(&Entry::Directory) {
+                    true => resolve(&directory, file_name(&path)),
+                    false => directory.clone(),
+                };
+                self.transfers.push(Transfer {
+                    line,
+                    source: entry.and(source),
+                    destination,
+                    is_from_stage: from.is_some(),
+                    is_match,
+                });
+            }
         }
+    }
+
+    /// The paths at which this stage has files and directories of the context.
+    fn paths(&self, context: &Context) -> impl Iterator<Item = String> {
+        let known = (self.transfers.iter())
+            .filter_map(|one| Some((one.source.as_ref()?, &one.destination)));
+        known.flat_map(|(source, destination)| {
+            (context.entries.range(source.clone()..))
+                .take_while(move |(path, _)| path.starts_with(source))
+                .filter_map(move |(path, _)| Path::new(path).strip_prefix(source).ok()?.to_str())
+                .map(move |rest| resolve(destination, rest))
+        })
     }
 
     /// Whether a directory is known to exist.
@@ -295,7 +286,7 @@ impl Stage {
         for transfer in self.transfers.iter().rev() {
             if let Ok(rest) = Path::new(path).strip_prefix(&transfer.destination) {
                 let source = resolve(transfer.source.as_ref()?, rest.to_str()?);
-                if (context.entry)(&source[1..]).is_some() {
+                if context.entries.contains_key(&source[1..]) {
                     return Some(source[1..].to_owned());
                 }
             }
@@ -318,7 +309,7 @@ impl Stage {
             || self.transfers.iter().any(|one| {
                 !one.is_from_stage && one.source.is_some() && file_name(&one.destination) == name
             });
-        (names_program(word) && !is_script && !LAUNCHERS.contains(&name))
+        (names_program(word) && !is_script && !is_wrapper(word) && !LAUNCHERS.contains(&name))
             .then_some((entrypoint, cmd))
     }
 
@@ -350,13 +341,15 @@ impl Stage {
             line,
             source,
             destination,
+            is_match,
             ..
         } in std::mem::take(&mut self.transfers)
         {
             match source {
-                _ if program.as_ref() == Some(&destination) => {}
+                _ if program.as_ref() == Some(&destination) || is_wrapper(&destination) => {}
                 None if bare_name == Some(file_name(&destination)) => {}
-                Some(source) => files.push(Copied { line, source, destination }),
+                Some(source) => files.push(Copied { line, source, destination, is_match }),
+                None if is_match => self.warn(line, "its pattern matches no files of the project, or too many; list those that the service reads under [files]"),
                 None => self.warn(line, format!("{destination:?} is left out, because its source was not found in the project; if the service reads it, list it under [files]")),
             }
         }
@@ -368,10 +361,6 @@ impl Stage {
             run_words: Vec::new(),
         }
     }
-}
-
-fn file_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
 }
 
 fn is_archive(source: &Source) -> bool {

@@ -29,12 +29,10 @@ CMD ["-v"]
 "#;
 
 fn parse(text: &str) -> Dockerfile {
-    let entry = |path: &str| match path {
-        "" | "web" => Some(Entry::Directory),
-        "shop.yaml" | "start" => Some(Entry::File),
-        _ => None,
-    };
-    Dockerfile::parse(text, &entry).unwrap()
+    let directories = ["", "web"].map(|path| (path.to_owned(), Entry::Directory));
+    let files = ["shop.yaml", "start", "web/a.yaml", "web/b.css"]
+        .map(|path| (path.to_owned(), Entry::File));
+    Dockerfile::parse(text, &directories.into_iter().chain(files).collect()).unwrap()
 }
 
 #[test]
@@ -97,6 +95,23 @@ fn only_a_command_line_that_starts_the_program_is_kept() {
         ("CMD [\"-x\"]\nFROM base\nENTRYPOINT [\"a\"]", "a|"),
         ("ENTRYPOINT a b\nCMD [\"-x\"]", "a,b|"),
         ("CMD [\"sh\", \"-c\", \"a b\"]", "|a,b"),
+        ("ENTRYPOINT []\nCMD a -x", "|a,-x"),
+        (
+            "ENTRYPOINT b\nFROM base\nENTRYPOINT [\"\"]\nCMD [\"a\"]",
+            "|a",
+        ),
+        (
+            "ENTRYPOINT [\"/sbin/tini\", \"-sg\", \"--\"]\nCMD a b",
+            "|a,b",
+        ),
+        ("ENTRYPOINT [\"dumb-init\", \"a\"]\nCMD [\"-x\"]", "a|-x"),
+        (
+            "ADD https://example.com/tini /tini\nCMD /tini -- gosu app a",
+            "|a",
+        ),
+        ("CMD [\"tini\", \"--\", \"sh\", \"-c\", \"a b\"]", "|a,b"),
+        ("CMD dumb-init --rewrite 15:3 a", "|"),
+        ("CMD tini -- start.sh", "|"),
         ("CMD /a -p $PORT", "|"),
         ("CMD migrate && a", "|"),
         ("CMD A=1 a", "|"),
@@ -117,6 +132,33 @@ fn only_a_command_line_that_starts_the_program_is_kept() {
 }
 
 #[test]
+fn wildcards_select_files_of_the_context_also_through_a_stage() {
+    for (lines, expected) in [
+        ("COPY *.yaml /c/", "shop.yaml=/c/shop.yaml"),
+        ("COPY shop.* /c", "shop.yaml=/c"),
+        ("COPY web/* /c/", "web/a.yaml=/c/a.yaml web/b.css=/c/b.css"),
+        ("COPY **/[^a].* /", "web/b.css=/b.css"),
+        ("COPY we? /c/", "web=/c"),
+        (
+            "COPY . /s\nFROM b\nCOPY --from=0 /s/web/*.css /",
+            "web/b.css=/b.css",
+        ),
+        (
+            "COPY s* /s/\nFROM b\nCOPY --from=0 /s/shop.yaml /c",
+            "shop.yaml=/c",
+        ),
+    ] {
+        let file = parse(&format!("FROM a\n{lines}"));
+        let found = file
+            .files
+            .iter()
+            .map(|one| format!("{}={}", one.source, one.destination));
+        assert_eq!(Vec::from_iter(found).join(" "), expected, "{lines}");
+        assert_eq!(file.warnings, [], "{lines}");
+    }
+}
+
+#[test]
 fn an_instruction_without_an_equivalent_is_reported_at_its_line() {
     for line in [
         "RUN apk add git",
@@ -125,7 +167,8 @@ fn an_instruction_without_an_equivalent_is_reported_at_its_line() {
         "EXPOSE 80-90",
         "HEALTHCHECK CMD a",
         "STOPSIGNAL SIGQUIT",
-        "COPY *.yaml /",
+        "COPY *.json /",
+        "COPY [a /",
         "COPY --from=node /web /web",
         "COPY --exclude=*.key web /web",
         "ADD a.tgz /",
@@ -155,7 +198,7 @@ proptest! {
 
     #[test]
     fn the_invariants_hold_for_any_instructions(
-        lines in r#"((ENV A=|ARG |COPY a |COPY --from=0 \.\./a |WORKDIR |CMD |EXPOSE |FROM )(a|é|/|\.\.|\$A|\$\{|\}|:-|"|\\| |=){1,5}\n){0,6}"#,
+        lines in r#"((ENV A=|ARG |COPY a |COPY --from=0 \.\./a |COPY (--from=0 )?[aé/*?^\[\].]{1,5} |ENTRYPOINT (tini |gosu |-- |-g |\[\]){0,3}|WORKDIR |CMD |EXPOSE |FROM )(a|é|/|\.\.|\$A|\$\{|\}|:-|"|\\| |=){1,5}\n){0,6}"#,
     ) {
         crate::fuzz::dockerfile(format!("FROM a\n{lines}").as_bytes());
     }
