@@ -10,6 +10,7 @@ mod database;
 mod deploy;
 mod dev;
 mod events;
+mod failed_release;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod life;

@@ -139,12 +139,18 @@ async fn a_team_deploys_scales_rolls_back_and_deletes() {
     until_served(url, "NAME=three\n").await;
     let result = team.json("app rollback");
     assert_eq!(result["revision"], 1, "{result}");
-    containing(result["skipped"].to_string(), "revision 2 crashes").unwrap();
+    containing(
+        result["skipped"].to_string(),
+        "revision 2 never became ready",
+    )
+    .unwrap();
     until_served(url, "NAME=one\n").await;
     until_served(url, "TOKEN=hunter2\n").await;
     team.fails("app rollback", "no earlier working release");
-    // The attempt has made the crashing release revision 4.
-    team.fails("app rollback --to 4", "keeps its release: revision 4");
+    team.fails(
+        "app rollback --to 2",
+        "keeps its release: revision 2 crashes",
+    );
 
     team.ok("app scale 2", "");
     let web = &team.json("app list")[0];

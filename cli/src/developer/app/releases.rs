@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use euston_api::canary;
 use euston_api::labels::{DEPLOYMENT_REVISION, POD_TEMPLATE_HASH, ROLLED_BACK};
+use euston_release::NEVER_READY;
 use serde_json::{Value, json};
 
 use super::model::{App, SPIN_APP, annotation, is_controlled_by};
@@ -19,6 +20,7 @@ pub(super) enum State {
     Earlier,
     RolledBack,
     FailedCheck,
+    NeverReady,
 }
 
 impl State {
@@ -28,6 +30,7 @@ impl State {
             Self::Earlier => "earlier",
             Self::RolledBack => "rolled back",
             Self::FailedCheck => "failed its check",
+            Self::NeverReady => "never ready",
         }
     }
 }
@@ -67,6 +70,8 @@ pub(super) fn releases<'a>(app: &App, sets: &'a [Value]) -> Vec<Release<'a>> {
                 State::FailedCheck
             } else if annotation(set, ROLLED_BACK) == Some(revision) {
                 State::RolledBack
+            } else if annotation(set, NEVER_READY).is_some() {
+                State::NeverReady
             } else {
                 State::Earlier
             };
@@ -90,7 +95,11 @@ pub(super) fn releases<'a>(app: &App, sets: &'a [Value]) -> Vec<Release<'a>> {
 pub(super) fn candidates<'a, 'b>(app: &App, releases: &'b [Release<'a>]) -> Vec<&'b Release<'a>> {
     let (mut earlier, others): (Vec<_>, Vec<_>) =
         (releases.iter()).partition(|release| release.state == State::Earlier);
-    let mut seen = Vec::from_iter(others.iter().map(|other| content(app, other.template())));
+    // A restart that failed, as with a wrong Secret, does not rule out its release.
+    let others = others
+        .iter()
+        .filter(|other| other.state != State::NeverReady);
+    let mut seen = Vec::from_iter(others.map(|other| content(app, other.template())));
     earlier.sort_by_key(|release| number(&release.set["status"]["availableReplicas"]) == 0);
     earlier.retain(|release| {
         let content = content(app, release.template());
@@ -141,7 +150,7 @@ mod tests {
     use super::*;
 
     /// Each word is a revision, from 1 to the current one: its image, followed by `!` if it was rolled back, `?` for a stale
-    /// mark, `*` if it serves and `+` if it is a restart.
+    /// mark, `-` if it was never ready, `*` if it serves and `+` if it is a restart.
     fn check(history: &str, expect: &[u64]) {
         let sets = history
             .split(' ')
@@ -162,6 +171,9 @@ mod tests {
                 });
                 if flags.contains(['!', '?']) {
                     set["metadata"]["annotations"][ROLLED_BACK] = json!(mark.to_string());
+                }
+                if flags.contains('-') {
+                    set["metadata"]["annotations"][NEVER_READY] = json!("true");
                 }
                 if flags.contains('+') {
                     set["spec"]["template"]["metadata"]["annotations"][CONFIG_CHANGED_AT] =
@@ -184,6 +196,8 @@ mod tests {
     #[test]
     fn a_rollback_skips_restarts_and_abandoned_releases() {
         check("a*", &[]);
+        check("a b- c*", &[1]);
+        check("a a+- c*", &[1]);
         check("a b c*", &[2, 1]);
         check("a b* c d", &[2, 3, 1]);
         check("a c! b*", &[1]);

@@ -55,6 +55,12 @@ pub(super) async fn run(session: &Session, args: &RollbackArgs) -> anyhow::Resul
                     Box::pin(events::wait_for_release(target, app.name(), release.set));
                 output::warnings(&bounded(subscribed).await?);
                 bounded(warn_of_authentication(target, app)).await?;
+                let passed = all.iter().filter(|one| {
+                    args.to.is_none() && one.state == State::NeverReady && one.revision > revision
+                });
+                skipped.extend(
+                    passed.map(|one| format!("revision {} never became ready", one.revision)),
+                );
                 return report(session, app, release, &skipped);
             }
             Outcome::Crashed(why) => skipped.push(format!("revision {revision} crashes: {why}")),

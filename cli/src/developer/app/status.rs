@@ -255,7 +255,7 @@ async fn traps(target: &Target, app: &App) -> Vec<Trap> {
 }
 
 /// Guests choose the text of traps and termination messages, which must not control the terminal.
-fn printable(text: &str) -> String {
+pub(super) fn printable(text: &str) -> String {
     text.replace(|c: char| c.is_control() && c != '\n', " ")
 }
 

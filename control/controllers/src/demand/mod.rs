@@ -31,7 +31,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::Shared;
-use crate::deployment::{by_creation, same_template};
+use crate::deployment::{awaits_first_pod, by_creation, same_template};
 use crate::error::{Attempt, Error};
 use crate::informers::{
     BY_CONTROLLER, SCHEDULES_OF, ready_nodes, services_for, services_scaled_by,
@@ -267,11 +267,12 @@ impl Reconcile for Controller {
             app.decider.decide(since, ready, &settings)
         };
         // A node that is not reporting may have requests.
-        let wanted = if wanted == 0 && (active > 0 || !heard) {
-            replicas
-        } else {
-            wanted
-        };
+        let wanted =
+            if wanted == 0 && (active > 0 || !heard || self.is_rolling_out(key, &deployment)) {
+                replicas
+            } else {
+                wanted
+            };
         if wanted != replicas {
             let note = (wanted == 0).then(|| awake.to_string());
             if let Some(app) = self.apps.lock().get_mut(key).filter(|_| wanted == 0) {
@@ -323,6 +324,16 @@ impl Controller {
         api.patch(&key.name, &PatchParams::default(), &Patch::Merge(patch))
             .await
             .map(drop)
+    }
+
+    fn is_rolling_out(&self, key: &ObjectKey, deployment: &Deployment) -> bool {
+        let uid = deployment.metadata.uid.as_deref().unwrap_or_default();
+        let sets = (self.shared.informers.replica_sets).by_index(BY_CONTROLLER, uid);
+        awaits_first_pod(
+            deployment,
+            &sets,
+            self.newest_set(key, deployment).as_deref(),
+        )
     }
 
     fn has_schedules(&self, deployment: &Deployment) -> bool {

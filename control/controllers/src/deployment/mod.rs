@@ -5,6 +5,7 @@ mod plan;
 mod probation;
 mod revision;
 mod rolling;
+mod startup;
 mod status;
 
 #[cfg(test)]
@@ -13,6 +14,7 @@ mod plan_tests;
 pub(crate) use revision::{by_creation, is_restored, same_template};
 
 pub(crate) use revision::DESIRED_REPLICAS;
+pub(crate) use startup::awaits_first_pod;
 
 use std::sync::Arc;
 use std::time::Duration;

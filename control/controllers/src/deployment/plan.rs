@@ -14,6 +14,7 @@ use super::check::{self, Mode, Observe};
 use super::probation;
 use super::revision::{self, annotation, by_creation};
 use super::rolling::{self, size};
+use super::startup::{self, Startup};
 use super::status::{self, Conditions};
 use crate::canary::Class;
 
@@ -30,7 +31,7 @@ pub(super) struct Plan {
     pub(super) status: DeploymentStatus,
     /// The template to restore after a failed rollout check. It is written instead of the status.
     pub(super) roll_back: Option<PodTemplateSpec>,
-    /// When the progress deadline passes, or a rollout check is evaluated again.
+    /// When the progress deadline passes, a rollout check is evaluated again, or a fallback is due.
     pub(super) look_again: Option<Duration>,
 }
 
@@ -54,10 +55,14 @@ pub(super) fn plan(
     if deployment.metadata.deletion_timestamp.is_some() {
         return planner.finish(false);
     }
+    planner.note_startup(now);
     planner.note_pause();
     let paused = deployment.spec.paused == Some(true);
     if !paused && let Some(state) = planner.check(observe, now) {
         return planner.hold(&state);
+    }
+    if planner.fall_back(now) {
+        return planner.finish(!paused);
     }
     if paused || planner.is_scaling() {
         planner.revise(false);
@@ -80,6 +85,8 @@ struct Planner<'a> {
     before: Vec<ReplicaSet>,
     old: Vec<ReplicaSet>,
     new: Option<ReplicaSet>,
+    /// For the ReplicaSet that this plan creates.
+    startup: Option<Startup>,
     conditions: Conditions,
     plan: Plan,
 }
@@ -99,6 +106,7 @@ impl<'a> Planner<'a> {
             before,
             old: sets,
             new,
+            startup: None,
             conditions,
             plan: Plan::default(),
         }
@@ -114,6 +122,57 @@ impl<'a> Planner<'a> {
         let active: Vec<&ReplicaSet> = self.sets().filter(|rs| size(rs) > 0).collect();
         rolling::is_scaling(self.deployment, &active)
             && (rolling::is_rolling(self.deployment) || active.len() <= 1)
+    }
+
+    fn note_startup(&mut self, now: Timestamp) {
+        self.old.iter_mut().for_each(startup::clear_if_started);
+        let number = |rs: &ReplicaSet| revision::revision(&rs.metadata);
+        let latest = self.old.iter().map(number).max();
+        if self.new.as_ref().is_none_or(|rs| Some(number(rs)) < latest) {
+            startup::mark_replaced(&mut self.old, self.conditions.reason(status::PROGRESSING));
+            self.startup = startup::begin(self.deployment, &self.old, now);
+            if let Some(new) = &mut self.new {
+                startup::store(new, self.startup.as_ref());
+            }
+        }
+        self.new.iter_mut().for_each(startup::clear_if_started);
+    }
+
+    /// Runs the last working revision beside one that does not start; see [`startup`]. Returns whether it does.
+    fn fall_back(&mut self, now: Timestamp) -> bool {
+        let deployment = self.deployment;
+        let (desired, surge) = (rolling::desired(deployment), rolling::max_surge(deployment));
+        let Some(new) = &mut self.new else {
+            return false;
+        };
+        let found = startup::evaluate(deployment, new, now);
+        let exists = |name: &str| self.old.iter().any(|rs| check::name(rs) == name);
+        let Some((fallback, wait)) = found.filter(|(name, _)| surge > 0 && exists(name)) else {
+            return false;
+        };
+        if !wait.is_zero() {
+            self.plan.look_again = Some(wait);
+            return false;
+        }
+        resize(new, surge.min(desired), deployment);
+        for rs in &mut self.old {
+            if startup::load(rs).is_some() {
+                rs.spec.replicas = Some(0);
+            }
+        }
+        self.resize_old(desired, &fallback);
+        self.revise(false);
+        true
+    }
+
+    /// Gives the old ReplicaSets `total` pods; see [`check::old_sizes`].
+    fn resize_old(&mut self, total: i32, stable: &str) {
+        let sizes = check::old_sizes(total, &self.old, stable);
+        for (rs, target) in self.old.iter_mut().zip(sizes) {
+            if target > 0 || size(rs) > 0 {
+                resize(rs, target, self.deployment);
+            }
+        }
     }
 
     /// Pausing and resuming restart the progress deadline, unless it was missed already.
@@ -167,7 +226,8 @@ impl<'a> Planner<'a> {
             }
         } else if create {
             let replicas = rolling::new_size(self.deployment, rolling::taken(&self.old), 0);
-            let rs = revision::new_replica_set(self.deployment, next, replicas);
+            let mut rs = revision::new_replica_set(self.deployment, next, replicas);
+            startup::store(&mut rs, self.startup.as_ref());
             if status::has_deadline(self.deployment) {
                 let name = rs.metadata.name.as_deref().unwrap_or_default();
                 let message = format!("Created new replica set \"{name}\"");
@@ -250,12 +310,7 @@ impl<'a> Planner<'a> {
         let is_replaced = desired == 0 || check::stable(&self.old).is_some();
         let kept = self.new.as_ref().filter(|_| !is_replaced).map_or(0, size);
         let room = desired.saturating_add(rolling::max_surge(deployment)) - kept;
-        let sizes = check::old_sizes(room.max(1).min(desired), &self.old, &state.stable);
-        for (rs, target) in self.old.iter_mut().zip(sizes) {
-            if target > 0 || size(rs) > 0 {
-                resize(rs, target, deployment);
-            }
-        }
+        self.resize_old(room.max(1).min(desired), &state.stable);
         if let Some(new) = &mut self.new {
             let target = match state.reason {
                 Reason::Checking => 1,
@@ -274,10 +329,7 @@ impl<'a> Planner<'a> {
             self.conditions.set(type_, "False", reason, &state.message);
             return self.finish(false);
         }
-        let poll = self.plan.look_again;
-        let mut plan = self.finish(true);
-        plan.look_again = poll.or(plan.look_again);
-        plan
+        self.finish(true)
     }
 
     fn roll(&mut self) {
@@ -414,10 +466,11 @@ impl<'a> Planner<'a> {
                 && reported.is_none_or(|status| status.replicas == 0)
                 && reported.and_then(|status| status.observed_generation) >= rs.metadata.generation
         };
+        let fallback = self.new.as_ref().and_then(|rs| startup::load(rs)?.fallback);
         let deletes: Vec<ReplicaSet> = kept
             .into_iter()
             .take(surplus)
-            .filter(|rs| empty(rs))
+            .filter(|rs| empty(rs) && rs.metadata.name != fallback)
             .cloned()
             .collect();
         self.plan.deletes.extend(deletes);
@@ -461,13 +514,14 @@ impl<'a> Planner<'a> {
             self.conditions,
         );
         if rollout {
-            self.plan.look_again = status::progress(
+            let deadline = status::progress(
                 self.deployment,
                 &self.old,
                 self.new.as_ref(),
                 &mut status,
                 &mut conditions,
             );
+            self.plan.look_again = self.plan.look_again.into_iter().chain(deadline).min();
         }
         self.plan.status = status::finish(status, conditions);
         self.plan

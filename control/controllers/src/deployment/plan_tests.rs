@@ -14,6 +14,7 @@ use super::status;
 use crate::canary::Evidence;
 
 mod check;
+mod startup;
 
 /// A deployment and its ReplicaSets, as the API would hold them, with a clock.
 struct World {

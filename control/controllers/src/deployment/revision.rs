@@ -112,6 +112,8 @@ pub(super) fn annotate(rs: &mut ReplicaSet, deployment: &Deployment, new_revisio
             euston_api::standby::GRANT,
             euston_api::canary::STATE,
             super::probation::ANNOTATION,
+            super::startup::ANNOTATION,
+            euston_release::NEVER_READY,
             euston_api::release::EVENTS,
             euston_release::REQUEST,
             euston_release::STATUS,

@@ -20,3 +20,6 @@ pub use objects::{Action, Kind, Objects, Occupied, Write};
 pub use ports::{HTTP_PORTS, HttpProtocol, is_alias};
 pub use request::{REQUEST, Request, STATUS, carry_over};
 pub use status::{Cause, Stage, Status, Step};
+
+/// Annotation on a ReplicaSet that was replaced before its rollout had an available pod.
+pub const NEVER_READY: &str = "euston.dev/never-ready";
