@@ -39,7 +39,7 @@ fn the_edition_equals_the_keys_that_suit_each_guest() {
         (&plain, "static.directory = 'public'".to_owned(), &[CHECK]),
         (
             &plain,
-            "build = { adapter = 'typescript', entry = 'a' }".to_owned(),
+            "build = { adapter = 'typescript', entry = 'a' }\nsandbox.mode = 'handler'".to_owned(),
             &[CHECK, "sandbox.requests = 1000"],
         ),
         (&spin, String::new(), &[CHECK]),

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use euston_project::Adapter;
+use euston_project::{Adapter, Settings};
 use tokio::process::Command;
 
 use crate::language::EmbeddedAdapter;
@@ -13,6 +13,9 @@ use crate::languages;
 
 /// In a project: its adapter, and what that builds.
 const DIRECTORY: &str = ".euston";
+
+/// A variable without a value is not inherited from the user's shell either.
+pub(crate) type Environment = Vec<(&'static str, Option<String>)>;
 
 /// What an adapter's build writes.
 pub struct Output {
@@ -75,14 +78,31 @@ pub(crate) fn install(project: &Path, adapter: Adapter) -> anyhow::Result<()> {
     write().with_context(|| format!("cannot write the adapter to {}", root.display()))
 }
 
-/// The commands that build `entry`, in the project's directory. `variables` are the names that the deployment sets.
+/// The settings that an adapter gets. `variables` are the names that the deployment sets.
+pub(crate) fn environment(file: &Settings, variables: &[String]) -> Environment {
+    [
+        ("EUSTON_VARIABLES", Some(variables.join(","))),
+        (
+            "EUSTON_MODE",
+            file.mode().map(|mode| mode.name().to_owned()),
+        ),
+        ("EUSTON_WORKER", file.worker.then(|| "1".to_owned())),
+        (
+            "EUSTON_COMMANDS",
+            Some(serde_json::json!(file.command_lines()).to_string()),
+        ),
+    ]
+    .into()
+}
+
+/// The commands that build `entry`, in the project's directory.
 ///
 /// # Errors
 /// If there is no directory for the toolchains.
 pub(crate) fn commands(
     adapter: Adapter,
     entry: &str,
-    variables: &[String],
+    environment: &Environment,
 ) -> anyhow::Result<Vec<Command>> {
     let cache = crate::cache::directory();
     let cache = cache.context("the build needs a cache; set HOME or EUSTON_CACHE")?;
@@ -90,10 +110,13 @@ pub(crate) fn commands(
     let mut commands = Vec::new();
     for (program, args) in lines.filter_map(|words| words.split_first()) {
         let mut command = Command::new(program);
-        command
-            .args(args)
-            .env("EUSTON_CACHE", &cache)
-            .env("EUSTON_VARIABLES", variables.join(","));
+        command.args(args).env("EUSTON_CACHE", &cache);
+        for (name, value) in environment {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
         commands.push(command);
     }
     if let Some(last) = commands.last_mut() {
@@ -105,6 +128,22 @@ pub(crate) fn commands(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_adapter_gets_the_mode_and_the_command_lines() {
+        for (keys, expected) in [
+            ("", "A,B handler - []"),
+            (
+                "edition = 2\nworker = true\nargs = ['a b']",
+                r#"A,B process 1 [["a b"]]"#,
+            ),
+        ] {
+            let text = format!("build = {{ adapter = 'python', entry = 'a' }}\n{keys}");
+            let all = environment(&Settings::parse(&text).unwrap(), &["A".into(), "B".into()]);
+            let values = all.iter().map(|(_, value)| value.as_deref().unwrap_or("-"));
+            assert_eq!(Vec::from_iter(values).join(" "), expected);
+        }
+    }
 
     #[test]
     fn another_version_is_replaced_and_the_same_one_is_left_alone() {

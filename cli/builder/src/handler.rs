@@ -8,6 +8,9 @@ pub(crate) const NO_WEBSOCKETS: &str =
 pub(crate) const NO_THREADS: &str =
     "there are no threads or child processes; move background work to [events] in euston.toml";
 
+/// The same for a guest that can run other commands.
+pub(crate) const USE_WORKERS: &str = "there are no parallel threads or child processes; use asynchronous tasks, or [[workers]] or [events] in euston.toml";
+
 /// The code of a project that handles requests.
 #[derive(Debug)]
 pub(crate) struct Handler {

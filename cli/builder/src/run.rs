@@ -37,8 +37,7 @@ struct AdapterBuild {
     directory: PathBuf,
     adapter: Adapter,
     entry: String,
-    /// The names that the deployment sets.
-    variables: Vec<String>,
+    environment: adapter::Environment,
 }
 
 impl Build {
@@ -68,7 +67,7 @@ impl Build {
             directory: Path::new(".").join(directory),
             adapter,
             entry,
-            variables,
+            environment: adapter::environment(file, &variables),
         });
         if adapter.is_some() && commands.is_empty() {
             sources.push((directory.clone(), Vec::new()));
@@ -103,7 +102,7 @@ impl Build {
         if let Some(build) = &self.adapter {
             eprintln!("Building: {}", build.entry);
             adapter::install(&build.directory, build.adapter)?;
-            for command in adapter::commands(build.adapter, &build.entry, &build.variables)? {
+            for command in adapter::commands(build.adapter, &build.entry, &build.environment)? {
                 if let Err(error) = run(&build.directory, command).await {
                     print_missing_tools(build.adapter).await;
                     return Err(error);

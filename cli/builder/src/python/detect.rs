@@ -3,7 +3,7 @@
 use toml::{Table, Value};
 
 use crate::handler::{
-    Build, Handler, Limit, NO_THREADS, NO_WEBSOCKETS, code_warnings, package_warnings,
+    Build, Handler, Limit, NO_WEBSOCKETS, USE_WORKERS, code_warnings, package_warnings,
 };
 use crate::tree::{Tree, depth, file_name, is_comment, is_within, parent};
 use euston_project::Adapter;
@@ -77,7 +77,7 @@ const PACKAGES: &[Limit] = &[
         "this driver needs native code or threads; use the replicated SQLite database, and end the requirement with `; sys_platform != \"wasi\"`",
     ),
     (&["aiohttp"], "it needs asyncio's sockets; use httpx"),
-    (&["celery", "rq", "dramatiq", "apscheduler"], NO_THREADS),
+    (&["celery", "rq", "dramatiq", "apscheduler"], USE_WORKERS),
     (
         &[
             "channels",
@@ -97,7 +97,7 @@ const CODE: &[Limit] = &[
             "multiprocessing.",
             "subprocess.",
         ],
-        NO_THREADS,
+        USE_WORKERS,
     ),
     (
         &[

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::handler::{
-    Build, Handler, Limit, NO_THREADS, NO_WEBSOCKETS, code_warnings, package_warnings, shell_word,
+    Build, Handler, Limit, NO_WEBSOCKETS, USE_WORKERS, code_warnings, package_warnings, shell_word,
 };
 use crate::tree::{self, Tree, depth, file_name, is_within, join, parent, setting};
 use euston_project::Adapter;
@@ -52,11 +52,11 @@ const PACKAGES: &[Limit] = &[
         &["ws", "socket.io", "express-ws", "@hono/node-ws"],
         NO_WEBSOCKETS,
     ),
-    (&["bull", "bullmq", "node-cron"], NO_THREADS),
+    (&["bull", "bullmq"], USE_WORKERS),
 ];
 const CODE: &[Limit] = &[
     (&["upgradeWebSocket", "WebSocketPair"], NO_WEBSOCKETS),
-    (&["child_process", "worker_threads"], NO_THREADS),
+    (&["child_process", "worker_threads"], USE_WORKERS),
     (
         &["node:sqlite", "bun:sqlite"],
         "a SQLite file cannot be opened; use the replicated database",

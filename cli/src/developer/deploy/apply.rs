@@ -101,13 +101,7 @@ pub(super) async fn run(
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<Applied> {
     let name = &plan.name;
-    if plan.workload.protocol().is_some()
-        && let Some(version) = versions::outdated(target).await?
-    {
-        bail!(
-            "Euston {version}, which part of the cluster runs, does not read the requests to a server's socket; upgrade every server and node, or use --protocol tcp"
-        );
-    }
+    versions::check(target, plan).await?;
     let existing = Existing::read(target, plan).await?;
     check_references(target, args, plan).await?;
     let current = current_replicas(&existing.deployment).filter(|_| plan.workload.kind() != "Job");

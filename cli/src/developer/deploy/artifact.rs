@@ -13,8 +13,8 @@ use euston_sandbox::{ImageInfo, inspect};
 use super::args::DeployArgs;
 use super::data::{Script, Work};
 use super::plan::{Inputs, Plan};
-use super::variables;
 use super::workload::Guest;
+use super::{process_mode, variables};
 use crate::common::output;
 use crate::developer::db::client::read_script;
 use crate::developer::db::migrations::Folder;
@@ -22,6 +22,9 @@ use crate::developer::image::Source;
 
 /// Guests of this size contain an interpreter, whose memory is expensive to set up for each request.
 const LARGE_BYTES: u64 = 4 << 20;
+const REUSE_HINT: &str = "this large guest gets a new sandbox for each request. If requests may share memory, \
+    --sandbox-requests 128 makes it several times as fast, unless it is JavaScript that \
+    listens for fetch events";
 /// How much of a statement identifies it in an error.
 const ORIGIN_CHARS_MAX: usize = 60;
 
@@ -30,7 +33,7 @@ pub(super) struct Artifact {
     pub(super) plan: Plan,
     /// The files and directories that were read.
     pub(super) inputs: Vec<PathBuf>,
-    suggests_reuse: bool,
+    hint: Option<&'static str>,
 }
 
 impl Artifact {
@@ -58,11 +61,10 @@ impl Artifact {
         let (guest, mut inputs) = match &source.project {
             Some(project) => (Guest::Spin(&project.app), project.inputs.clone()),
             None if source.is_only_site => (Guest::Site, Vec::new()),
-            None if Export::HTTP.is_in(exports)
-                || source.info.as_ref().is_some_and(ImageInfo::is_resident) =>
-            {
-                (Guest::HttpHandler, vec![args.path.clone()])
+            None if source.info.as_ref().is_some_and(ImageInfo::is_resident) => {
+                (Guest::Resident, vec![args.path.clone()])
             }
+            None if Export::HTTP.is_in(exports) => (Guest::HttpHandler, vec![args.path.clone()]),
             None if Export::MESSAGING.is_in(exports) && !Export::COMMAND.is_in(exports) => {
                 (Guest::MessageHandler, vec![args.path.clone()])
             }
@@ -99,8 +101,9 @@ impl Artifact {
         };
         plan.warnings.extend(env_warnings);
         plan.warnings.extend(unused);
+        let suggests_reuse = args.sandbox_requests.is_none() && has_large_p2_handler(&source);
         Ok(Self {
-            suggests_reuse: args.sandbox_requests.is_none() && has_large_p2_handler(&source),
+            hint: process_mode::hint(args).or(suggests_reuse.then_some(REUSE_HINT)),
             source,
             plan,
             inputs,
@@ -116,12 +119,8 @@ impl Artifact {
 
     pub(super) fn print_warnings(&self) {
         output::warnings(&Vec::from_iter(self.warnings()));
-        if self.suggests_reuse {
-            eprintln!(
-                "hint: this large guest gets a new sandbox for each request. If requests may share memory, \
-                 --sandbox-requests 128 makes it several times as fast, unless it is JavaScript that \
-                 listens for fetch events"
-            );
+        if let Some(hint) = self.hint {
+            eprintln!("hint: {hint}");
         }
     }
 }

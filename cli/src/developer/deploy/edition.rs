@@ -1,23 +1,25 @@
 //! Applies those defaults of the project's edition that suit its guest.
 
-use euston_builder::adapter;
 use euston_builder::project::File;
-use euston_project::Events;
+use euston_project::{Events, Mode};
 
 use super::args::DeployArgs;
 use super::artifact::Artifact;
 use super::plan::Plan;
+use super::process_mode;
 use super::workload::Workload;
 
 /// Loads the artifact, and completes `args`. Only the built guest shows which defaults apply.
 pub(super) async fn load(args: &mut DeployArgs) -> anyhow::Result<Artifact> {
     if let Some(project) = &args.project
-        && project.source == adapter::Output::of(&project.directory).wasm
+        && process_mode::of(args) == Some(Mode::Handler)
     {
         args.sandbox_requests = (args.sandbox_requests).or(project.file.defaults.sandbox_requests);
     }
     let mut artifact = Artifact::load(args).await?;
     if let Some(project) = &mut args.project {
+        // During a check, most requests would still get the previous edit.
+        project.file.defaults.rollout_check &= !args.watch;
         let warning = complete(&mut project.file, artifact.plan.workload);
         artifact.plan.warnings.extend(warning);
     }

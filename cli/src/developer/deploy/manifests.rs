@@ -21,7 +21,7 @@ use super::args::DeployArgs;
 use super::plan::{CONFIG_KEY, Plan};
 use super::variables::Setting;
 use super::workload::Workload;
-use super::{buckets, events, gateway};
+use super::{buckets, events, gateway, process_mode};
 
 const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
 const CONSUMER_GROUP: &str = "euston.dev/consumer-group";
@@ -130,6 +130,7 @@ impl Release<'_> {
             annotate(&mut template, key, Some(value));
         }
         annotate(&mut template, SANDBOX_REQUESTS, args.sandbox_requests);
+        annotate(&mut template, process_mode::WORKERS, file.sandbox.workers);
         let timeout = file.request_timeout.map(|limit| limit.as_secs());
         annotate(&mut template, REQUEST_TIMEOUT, timeout);
         annotate(&mut template, REQUESTS_AT_ONCE, file.requests_at_once);
@@ -171,7 +172,11 @@ impl Release<'_> {
         annotate(&mut workload, SCALE_TO_ZERO, idle);
         annotate(&mut workload, REPLICAS_MIN, file.replicas_min);
         annotate(&mut workload, REPLICAS_MAX, file.replicas_max);
-        annotate(&mut workload, REQUESTS_PER_POD, file.requests_per_pod);
+        annotate(
+            &mut workload,
+            REQUESTS_PER_POD,
+            process_mode::requests_per_pod(file),
+        );
         annotate(
             &mut workload,
             ROLLOUT_CHECK,

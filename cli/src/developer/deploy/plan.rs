@@ -17,9 +17,9 @@ use euston_spin::{
 
 use super::args::DeployArgs;
 use super::data::{Data, Script, Store};
-use super::event_warnings;
 use super::variables::{Environment, Setting};
 use super::workload::{Guest, Workload};
+use super::{event_warnings, process_mode};
 
 /// The key of the runtime configuration in the Secret.
 pub(super) const CONFIG_KEY: &str = "runtime-config.toml";
@@ -42,6 +42,7 @@ pub(super) struct Plan {
     pub(super) repository: String,
     pub(super) image: String,
     pub(super) workload: Workload,
+    pub(super) is_resident: bool,
     pub(super) env: Environment,
     /// Spin's runtime configuration.
     pub(super) config: Option<String>,
@@ -74,6 +75,8 @@ impl Plan {
             }
         };
         super::gateway::check(args)?;
+        let is_resident = matches!(guest, Guest::Resident);
+        process_mode::check(args, is_resident)?;
         let mut seen = BTreeSet::new();
         let domains = args.domain.iter().filter(|host| seen.insert(*host));
         let repository = args.repository.clone().unwrap_or_else(|| name.clone());
@@ -82,6 +85,7 @@ impl Plan {
             repository,
             name,
             workload: Workload::new(args, guest)?,
+            is_resident,
             env,
             config,
             domains: domains.cloned().collect(),
@@ -131,6 +135,9 @@ impl Plan {
                     .extend(event_warnings::of_subscription(one, limit));
             }
         }
+        if is_resident && plan.workload.has_requests() {
+            plan.warnings.extend(process_mode::warnings(args));
+        }
         plan.set_port_variable(args);
         plan = plan.in_namespace(args.namespace.as_deref().unwrap_or("default"));
         let mut stores = Vec::new();
@@ -176,7 +183,8 @@ impl Plan {
     /// A command with only `--port` keeps the variables that it had in 0.3.0.
     fn set_port_variable(&mut self, args: &DeployArgs) {
         let file = args.project.as_ref().map(|one| &one.file);
-        if let Some(port) = self.workload.socket_port()
+        if let Some(port) = self.workload.port()
+            && (self.is_resident || self.workload.socket_port().is_some())
             && (args.protocol.is_some() || file.is_some_and(|file| file.adapter.is_some()))
             && file.is_none_or(|file| !file.image.env.contains_key(PORT))
         {

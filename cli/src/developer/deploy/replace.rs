@@ -8,13 +8,13 @@ use euston_images::{ImageClient, Reference};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-use super::apply;
 use super::args::DeployArgs;
 use super::artifact::Artifact;
 use super::json::{items, text};
 use super::target::Target;
 use super::wait::Rollout;
 use super::workload::Workload;
+use super::{apply, versions};
 
 /// Waits for the rollout, and returns warnings. `previous` is the Deployment, which `euston deploy` created.
 pub(super) async fn run(
@@ -42,6 +42,7 @@ pub(super) async fn run(
         Ok(image) if image.host.is_none() => plan.clone().in_repository(image.name),
         _ => apply::with_repository(target, args, plan).await,
     };
+    versions::check(target, &plan).await?;
     let mut warnings = Vec::new();
     let data = apply::data_annotations(target, &plan, previous, &mut warnings).await?;
     // The tag moves last, as in `apply`.

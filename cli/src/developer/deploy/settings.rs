@@ -3,9 +3,11 @@
 use anyhow::{anyhow, ensure};
 use euston_builder::project::{self, FILE, Project};
 use euston_gateway::annotations::restricts;
+use euston_project::Mode;
 use euston_project::values::Sql;
 
 use super::args::{self, DeployArgs};
+use super::process_mode;
 
 impl DeployArgs {
     /// The flags, completed by the `euston.toml` of their path if there is one.
@@ -102,6 +104,10 @@ impl DeployArgs {
             "local data cannot be combined with SQL scripts or shared databases; see [stores] in {FILE}"
         );
         self.project = Some(project);
+        if process_mode::of(&self) == Some(Mode::Process) {
+            // Before a long build.
+            process_mode::check(&self, true)?;
+        }
         Ok(self)
     }
 

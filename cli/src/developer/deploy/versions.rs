@@ -1,12 +1,46 @@
 //! Finds the members of a cluster that run a release before 0.4.0.
 
+use anyhow::bail;
+
 use super::json::text;
+use super::plan::Plan;
 use super::target::Target;
 
 const SINCE: (u32, u32) = (0, 4);
 
+/// # Errors
+/// If the plan needs something that such a member lacks.
+pub(super) async fn check(target: &Target, plan: &Plan) -> anyhow::Result<()> {
+    if plan.workload.protocol().is_some() {
+        require(
+            target,
+            "does not read the requests to a server's socket",
+            ", or use --protocol tcp",
+        )
+        .await?;
+    }
+    if plan.is_resident {
+        require(
+            target,
+            "has no process mode",
+            ", or set `mode = \"handler\"` under [sandbox]",
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+async fn require(target: &Target, lack: &str, alternative: &str) -> anyhow::Result<()> {
+    match outdated(target).await? {
+        Some(version) => bail!(
+            "Euston {version}, which part of the cluster runs, {lack}; upgrade every server and node{alternative}"
+        ),
+        None => Ok(()),
+    }
+}
+
 /// The version of one such member. Without the right to list nodes, only that of the server is known.
-pub(super) async fn outdated(target: &Target) -> anyhow::Result<Option<String>> {
+async fn outdated(target: &Target) -> anyhow::Result<Option<String>> {
     let nodes = target.list_optional("Node").await?;
     let server = target.client.apiserver_version().await?.git_version;
     let versions = nodes

@@ -11,10 +11,10 @@ use indicatif::ProgressBar;
 use serde_json::Value;
 
 use super::json::{items, text};
-use super::listener;
 use super::progress::{self, Progress};
 use super::reset::RESTARTS;
 use super::target::Target;
+use super::{crash, listener};
 
 /// How long a rollout may be blocked before it fails, and how long a Job is observed for early failure.
 const GRACE: Duration = Duration::from_secs(3);
@@ -72,6 +72,7 @@ impl Rollout<'_> {
             match (progress, since.elapsed() >= GRACE) {
                 (Progress::Done, _) | (Progress::Running, true) => return Ok(workload),
                 (Progress::Failed(why), _) | (Progress::Blocked(why), true) => {
+                    let why = Box::pin(crash::with_output(target, &pods, why)).await;
                     bail!("{name} failed: {why}")
                 }
                 (Progress::Pending(state) | Progress::Blocked(state), _) => {

@@ -12,6 +12,8 @@ use super::args::DeployArgs;
 pub(super) enum Guest<'a> {
     Spin(&'a App),
     HttpHandler,
+    /// A command that takes its requests from the node.
+    Resident,
     /// No guest: the node serves files.
     Site,
     MessageHandler,
@@ -41,7 +43,8 @@ impl Workload {
         let workload = match guest {
             Guest::Spin(app) if !app.command.is_empty() => Self::Job,
             Guest::Spin(app) if !app.trigger_types().contains(&euston_spin::HTTP) => Self::Worker,
-            Guest::Spin(_) | Guest::HttpHandler | Guest::Site => {
+            Guest::Resident if file.worker => Self::Daemon,
+            Guest::Spin(_) | Guest::HttpHandler | Guest::Resident | Guest::Site => {
                 Self::Http(args.port.unwrap_or(80))
             }
             Guest::MessageHandler => Self::Worker,
@@ -108,6 +111,10 @@ impl Workload {
     }
 
     fn check_address(self, args: &DeployArgs, file: &File) -> anyhow::Result<()> {
+        ensure!(
+            self != Self::Daemon || (args.port.is_none() && file.site.is_none()),
+            "`worker` serves nothing, so it takes no port and no [static]"
+        );
         ensure!(
             self.port().is_some() || args.port.or(args.node_port).is_none(),
             "the guest has no port to expose; it must handle HTTP, or be a command with --port"
@@ -181,7 +188,7 @@ impl Workload {
             (Guest::MessageHandler, true) => bail!(
                 "a message handler needs subjects; set `subscriptions` in [messaging] of euston.toml"
             ),
-            (Guest::Spin(_) | Guest::Site | Guest::Command, false) => {
+            (Guest::Spin(_) | Guest::Site | Guest::Resident | Guest::Command, false) => {
                 bail!("[messaging] requires a component that exports a wasmcloud:messaging handler")
             }
             _ => {}

@@ -5,6 +5,7 @@ use euston_spin::BucketScope;
 use crate::content::Adapter;
 use crate::protocol::Protocol;
 use crate::reader::{Invalid, Reader};
+use crate::sandbox::Mode;
 
 const KEY: &str = "edition";
 
@@ -31,6 +32,14 @@ impl Edition {
     /// Whether every command in the project's directories uses its `context` and `namespace`.
     pub fn directs_all_commands(self) -> bool {
         self >= Self::Second
+    }
+
+    /// The default of `sandbox.mode`.
+    pub(crate) fn mode(self) -> Mode {
+        match self {
+            Self::First => Mode::Handler,
+            Self::Second => Mode::Process,
+        }
     }
 
     /// Whether a line of a document starts with the key. The document need not be valid TOML.
@@ -66,7 +75,7 @@ pub struct Defaults {
     pub protect_event_paths: bool,
     /// For every domain.
     pub https_only: bool,
-    /// For the guest that the adapter builds.
+    /// For a handler that the adapter builds.
     pub sandbox_requests: Option<u64>,
     /// For an application that is not deployed yet.
     pub bucket_scope: Option<BucketScope>,

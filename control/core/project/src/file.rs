@@ -147,13 +147,14 @@ pub(crate) mod tests {
         let fields = format!("{file:#?}");
         let is_unset = |line: &&str| line.ends_with(": None,") || line.ends_with(": [],");
         let unset = Vec::from_iter(fields.lines().filter(is_unset).map(str::trim));
-        // Keys replace the edition's three defaults, and the other two exclude `source`.
+        // Keys replace the edition's three defaults, and the others exclude `source`.
         let expected = [
             "sandbox_requests",
             "bucket_scope",
             "protocol",
             "adapter",
             "entry",
+            "mode",
         ];
         assert_eq!(unset, expected.map(|field| format!("{field}: None,")));
         assert_eq!(file.volumes, [("shop-data".to_owned(), "/data".to_owned())]);

@@ -1,6 +1,6 @@
 //! The format of `euston.toml`; see docs/reference/euston-toml.md. No I/O.
 //!
-//! - `settings`, `file`, `content`, `image` and `events` list the keys, and `reader` reads them with their line numbers.
+//! - `settings`, `file`, `content`, `image`, `sandbox` and `events` list the keys, and `reader` reads them with their line numbers.
 //! - `edition` has the defaults that depend on the edition.
 //! - [`values`] parses the values that keys share with the flags of `euston deploy`.
 //! - `env_file` parses the files of `env-files`.
@@ -24,6 +24,7 @@ mod image;
 pub mod migrations;
 mod protocol;
 mod reader;
+mod sandbox;
 mod settings;
 mod spin;
 pub mod values;
@@ -36,5 +37,6 @@ pub use gateway::Gateway;
 pub use image::ImageConfig;
 pub use protocol::Protocol;
 pub use reader::Invalid;
+pub use sandbox::{Mode, Sandbox};
 pub use settings::Settings;
 pub use spin::{ComponentBuild, SpinManifest};

@@ -13,6 +13,7 @@ use crate::gateway::Gateway;
 use crate::image::ImageConfig;
 use crate::protocol::Protocol;
 use crate::reader::{self, Invalid, Reader};
+use crate::sandbox::{self, Mode, Sandbox};
 use crate::values;
 
 /// The annotations that the keys of subscriptions or schedules set, by the name of each.
@@ -37,6 +38,7 @@ pub struct Settings {
     pub image: ImageConfig,
     pub protocol: Option<Protocol>,
     pub worker: bool,
+    pub sandbox: Sandbox,
     pub site: Option<Site>,
     pub protect_event_paths: bool,
     pub gateway: Gateway,
@@ -87,6 +89,7 @@ impl Settings {
             image: ImageConfig::read(&mut keys)?,
             protocol: keys.string("protocol", str::parse)?,
             worker: keys.boolean("worker")?,
+            sandbox: Sandbox::read(&mut keys)?,
             site: Site::read(&mut keys)?,
             protect_event_paths: keys.boolean("protect-event-paths")?,
             gateway: Gateway::read(&mut keys)?,
@@ -113,7 +116,19 @@ impl Settings {
             "requires `subscriptions`",
         )?;
         settings.check_content(&mut keys)?;
+        sandbox::check_combinations(&mut keys, adapter, settings.mode(), settings.worker)?;
         Ok(settings)
+    }
+
+    /// What the adapter builds; `None` unless it has modes.
+    pub fn mode(&self) -> Option<Mode> {
+        let has_modes = self.adapter.is_some_and(|one| !one.builds_command());
+        has_modes.then(|| self.sandbox.mode.unwrap_or(self.edition.mode()))
+    }
+
+    /// The argument lists with which the guest is started.
+    pub fn command_lines(&self) -> Vec<&[String]> {
+        Vec::from_iter(Some(&self.args[..]).filter(|args| !args.is_empty()))
     }
 
     fn check_content(&self, keys: &mut Reader) -> Result<(), Invalid> {
