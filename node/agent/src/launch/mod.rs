@@ -5,6 +5,7 @@
 //! - [`setup`] prepares a pod's address and volumes, and a container's environment and mounts.
 //! - [`settings`] provides `wasi:config`, and [`termination_message`] the file for a command's last message.
 
+mod attached;
 mod image;
 mod run;
 mod settings;

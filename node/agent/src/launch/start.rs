@@ -143,6 +143,9 @@ impl Launcher {
         } = *start;
         // Decode the pod only now: thousands may be waiting, and a whole pod takes about 18 KiB.
         let (pod, spec) = (&start.pod.whole(), start.pod.spec());
+        let is_attached =
+            super::attached::check(pod, &desired.name, image.application.is_command(), attempt)
+                .map_err(config_error)?;
         let setup = setup::container(self, pod, &desired.name, dir, ip, since, &image).await;
         let mut setup = setup.map_err(config_error)?;
         if let Some(populator) = &populator {
@@ -174,6 +177,13 @@ impl Launcher {
             taps: taps.clone(),
             tty,
         });
+        let (taps, output) = match is_attached.then(|| Taps::exclusive(tty)) {
+            Some((taps, pipe)) => (taps, Arc::new(pipe) as Arc<dyn euston_sandbox::Output>),
+            None => (
+                taps,
+                (self.recent_logs).record_pod(&pod.metadata, &desired.name, output),
+            ),
+        };
         let connections = Connections {
             role: Role::Pod {
                 ports: desired.ports.to_vec(),
@@ -182,7 +192,7 @@ impl Launcher {
             ip,
             mounts: mounts.clone(),
             input,
-            output: (self.recent_logs).record_pod(&pod.metadata, &desired.name, output),
+            output,
             settings: setup.take_settings(&self.configs, pod, &image),
             permission: permit.map(|permit| permit as Arc<dyn Permission>),
         };

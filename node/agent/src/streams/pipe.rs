@@ -34,6 +34,8 @@ struct Inner {
     pieces: VecDeque<(StdStream, Bytes)>,
     cost: usize,
     dropped_bytes: u64,
+    /// Writers wait, because its client has yet to attach.
+    is_held: bool,
     closed: bool,
 }
 
@@ -42,6 +44,9 @@ impl Inner {
         if self.closed {
             // Output is discarded now, so writers never wait.
             return usize::MAX;
+        }
+        if self.is_held {
+            return 0;
         }
         PIPE_BYTES_MAX.saturating_sub(self.cost + PIECE_COST)
     }
@@ -154,6 +159,9 @@ struct Joined {
     pipes: Vec<Pipe>,
     /// Buffered output for the first client, and the deadline for it to attach.
     early: Option<(Pipe, Instant)>,
+    /// The output of a container that has one client, until that attaches.
+    reserved: Option<Pipe>,
+    is_exclusive: bool,
 }
 
 /// Clients that may be attached to one container: everything it prints is copied for each.
@@ -166,6 +174,8 @@ const EARLY: Duration = Duration::from_secs(10);
 /// An attached client. It detaches on drop.
 pub(crate) struct Tap {
     pub(crate) pipe: Pipe,
+    /// The container runs only for this client.
+    pub(crate) is_exclusive: bool,
     taps: Taps,
 }
 
@@ -179,6 +189,18 @@ impl Taps {
         })))
     }
 
+    /// For a container that runs for one client. Also returns its output, which loses nothing: writes wait for that client.
+    pub(crate) fn exclusive(terminal: bool) -> (Self, Pipe) {
+        let pipe = Pipe::new(terminal);
+        pipe.0.inner.lock().is_held = true;
+        let joined = Joined {
+            reserved: Some(pipe.clone()),
+            is_exclusive: true,
+            ..Joined::default()
+        };
+        (Self(Arc::new(Mutex::new(joined))), pipe)
+    }
+
     /// Attaches a client. The first one also gets the buffered output if it is in time. `None` if
     /// there are too many clients.
     pub(crate) fn join(&self) -> Option<Tap> {
@@ -188,10 +210,16 @@ impl Taps {
         }
         let early = joined.early.take();
         let early = early.filter(|(_, until)| Instant::now() < *until);
-        let pipe = early.map_or_else(Pipe::default, |(pipe, _)| pipe);
+        let pipe = match joined.is_exclusive {
+            true => joined.reserved.take()?,
+            false => early.map_or_else(Pipe::default, |(pipe, _)| pipe),
+        };
+        pipe.0.inner.lock().is_held = false;
+        pipe.0.drained.notify_waiters();
         joined.pipes.push(pipe.clone());
         Some(Tap {
             pipe,
+            is_exclusive: joined.is_exclusive,
             taps: self.clone(),
         })
     }

@@ -2,7 +2,7 @@
 
 use super::show;
 use crate::streams::live::{LiveContainer, Stdin};
-use crate::streams::pipe::Tap;
+use crate::streams::pipe::{Pipe, Tap};
 use crate::streams::tty::End;
 use euston_sandbox::StdStream;
 use euston_streams::{CommandSession, Inbox, Outcome};
@@ -37,10 +37,30 @@ pub(super) async fn run(mut session: CommandSession, live: LiveContainer, tap: T
         _ = shown => {}
         () = typing => {}
     }
+    if tap.is_exclusive {
+        return finish(session, &live, tty).await;
+    }
     if let Some(stdin) = stdin {
         stdin.leave().await;
     }
     session.finish(&Outcome::Success).await;
+}
+
+/// Ends a container that runs only for this client, and reports its exit as exec does.
+async fn finish(session: CommandSession, live: &LiveContainer, tty: bool) {
+    live.application.kill();
+    let exit = live.application.wait().await;
+    if !exit.message.is_empty() {
+        let message = Pipe::default();
+        message.offer(StdStream::Stderr, format!("{}\n", exit.message).as_bytes());
+        message.close();
+        show(&session, &message, tty).await;
+    }
+    let outcome = match exit.code {
+        0 => Outcome::Success,
+        code => Outcome::Exit(code),
+    };
+    session.finish(&outcome).await;
 }
 
 async fn pass_on(mut inbox: Inbox, stdin: &Stdin, live: &LiveContainer) {
