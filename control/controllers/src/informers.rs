@@ -259,6 +259,7 @@ impl Informers {
             deployments: Informer::builder(Api::<Deployment>::all(client.clone()))
                 .index(BY_CONFIG, |d| config_values(&d.metadata, &d.spec.template))
                 .index(BY_STANDBY_CONFIG, standby_config)
+                .index(BY_CONTROLLER, |d| controller_value(&d.metadata))
                 .start(stop()),
             stateful_sets: Informer::builder(Api::<StatefulSet>::all(client.clone()))
                 .index(BY_CONFIG, |s| config_values(&s.metadata, &s.spec.template))

@@ -51,6 +51,7 @@ mod statefulset;
 mod statuses;
 mod tokencleaner;
 mod volumes;
+mod workers;
 mod writes;
 
 use std::sync::Arc;
@@ -266,6 +267,7 @@ async fn prepare(
 fn spawn_workloads(controllers: &mut JoinSet<()>, shared: &Shared, environment: &Environment) {
     let of = |controller| shared.of(controller, environment);
     controllers.spawn(deployment::run(of("deployment")));
+    controllers.spawn(workers::run(of("deployment")));
     controllers.spawn(replicaset::run(of("replicaset")));
     controllers.spawn(replicaset::run_replication_controllers(of("replicaset")));
     controllers.spawn(statefulset::run(of("statefulset")));

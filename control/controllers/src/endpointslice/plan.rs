@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use euston_api::labels::{ENDPOINT_SLICE_MANAGED_BY, SERVICE_NAME};
 use euston_release::application;
+use euston_release::commands::COMMAND;
 use k8s_openapi::api::core::v1::{ObjectReference, Pod, Service, ServicePort};
 use k8s_openapi::api::discovery::v1::{
     Endpoint, EndpointConditions, EndpointHints, EndpointSlice, ForNode, ForZone,
@@ -43,7 +44,9 @@ pub(super) fn selector(service: &Service) -> impl Iterator<Item = (&String, &Str
 
 /// Whether the service selects pods with these labels.
 pub(super) fn selects(service: &Service, labels: &BTreeMap<String, String>) -> bool {
-    is_managed(service) && selector(service).all(|(name, value)| labels.get(name) == Some(value))
+    is_managed(service)
+        && !labels.contains_key(COMMAND)
+        && selector(service).all(|(name, value)| labels.get(name) == Some(value))
 }
 
 /// Maps a node name to its zone.

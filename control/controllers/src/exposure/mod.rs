@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use euston_api::release::APPLICATION;
 use euston_client::{Api, EventRecorder, EventType, ObjectKey, WriteFence, errors, reference};
+use euston_release::commands::COMMAND;
 use euston_release::{
     Action, Cause, Exposure, Kind, Objects, REQUEST, Request, STATUS, Status, Step, Write,
 };
@@ -85,7 +86,7 @@ impl Reconciler<'_> {
         let ObjectKey { namespace, name } = self.key;
         let selector = BTreeMap::from([(APPLICATION.to_owned(), name.to_string())]);
         let pods = (self.shared.informers.pods).select(namespace, selector.iter(), |labels| {
-            labels.get(APPLICATION) == selector.get(APPLICATION)
+            labels.get(APPLICATION) == selector.get(APPLICATION) && !labels.contains_key(COMMAND)
         });
         let (step, others) = rollout.step(&pods);
         match (status.due(step, others.into_iter()), read) {

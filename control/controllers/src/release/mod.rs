@@ -102,7 +102,11 @@ fn declarations(meta: &ObjectMeta) -> Option<&String> {
     meta.annotations.as_ref()?.get(EVENTS)
 }
 
-fn is_rolled_out(deployment: &Deployment, current: &ReplicaSet, all: &[Arc<ReplicaSet>]) -> bool {
+pub(crate) fn is_rolled_out(
+    deployment: &Deployment,
+    current: &ReplicaSet,
+    all: &[Arc<ReplicaSet>],
+) -> bool {
     let is_empty = |rs: &ReplicaSet| {
         rs.spec.replicas == Some(0) && rs.status.as_ref().is_none_or(|status| status.replicas == 0)
     };

@@ -4,6 +4,7 @@
 //! next, and [`Objects`] turns each step into writes. See "Releases" in docs/internals/design.md.
 #![doc(hidden)]
 
+pub mod commands;
 mod exposure;
 mod objects;
 mod ports;

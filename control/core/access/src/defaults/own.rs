@@ -113,8 +113,8 @@ pub(super) const CONTROLLERS: &[(&str, &[Grants])] = &[
     (
         "deployment",
         &[
-            // `update` restores the template after a failed rollout check.
-            On("get,update", "apps", "deployments"),
+            // `update` restores the template after a failed rollout check. Named workers are Deployments too.
+            On("create,delete,get,update", "apps", "deployments"),
             On(CHANGE, "apps", "deployments/status"),
             On(MANAGE, "apps", "replicasets"),
             // Those of a release.
