@@ -25,6 +25,8 @@ pub struct Output {
     pub files: PathBuf,
     /// Each directory in it is mounted read-only below `/`.
     pub shared: PathBuf,
+    /// Where the CLI keeps the compressed form of those directories.
+    pub layers: PathBuf,
 }
 
 impl Output {
@@ -35,6 +37,7 @@ impl Output {
             wasm: build.join("app.wasm"),
             files: build.join("files"),
             shared: build.join("shared"),
+            layers: build.with_file_name("layers"),
         }
     }
 }

@@ -8,10 +8,13 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use euston_builder::adapter;
 use euston_builder::project::{FILE, INDEX_PAGE, Project};
-use euston_images::internal::{FileLayer, FileRoles, READ_ONLY_MAX, SITE_DIRECTORY, SiteSettings};
+use euston_images::internal::{
+    FileLayer, FileRoles, PackedLayer, READ_ONLY_MAX, SITE_DIRECTORY, SiteSettings,
+};
 use euston_project::ImageConfig;
 use euston_site::names::{is_rules, uncompressed};
 
+use super::layer_cache;
 use super::rules::{RuleKinds, Rules};
 use super::tree::{Entry, Lister, file_names, is_hidden};
 
@@ -38,7 +41,7 @@ pub(super) struct Files {
 /// The files, read.
 #[derive(Default)]
 pub(super) struct Packed {
-    pub(super) layers: Vec<FileLayer>,
+    pub(super) layers: Vec<PackedLayer>,
     pub(super) roles: FileRoles,
     pub(super) warnings: Vec<String>,
     /// The user's files and directories that were read.
@@ -150,8 +153,9 @@ impl Packed {
             names.sort();
             for name in names {
                 let entries = lister.list(&built.shared.join(&name), none)?;
+                let pack = || Ok(layer_of(Path::new(&name), &entries, true)?.finish()?);
                 self.layers
-                    .push(layer_of(Path::new(&name), &entries, true)?);
+                    .push(layer_cache::get(&built.layers.join(&name), &entries, pack)?);
                 self.roles.read_only.push(format!("/{}", name.display()));
             }
         }
@@ -163,7 +167,8 @@ impl Packed {
                 entry.is_dir
                     || !(original.canonicalize()).is_ok_and(|real| lister.private.contains(&real))
             });
-            self.layers.push(layer_of(Path::new(""), &entries, true)?);
+            self.layers
+                .push(layer_of(Path::new(""), &entries, true)?.finish()?);
         }
         Ok(())
     }
@@ -175,7 +180,7 @@ impl Packed {
         self.inputs.push(from.to_owned());
         if metadata.is_dir() {
             let entries = lister.list(from, is_hidden)?;
-            self.layers.push(layer_of(inner, &entries, true)?);
+            self.layers.push(layer_of(inner, &entries, true)?.finish()?);
             self.inputs.extend(entries.into_iter().map(|one| one.path));
             if path != "/" && !self.roles.read_only.iter().any(|known| known == path) {
                 self.roles.read_only.push(path.to_owned());
@@ -188,7 +193,7 @@ impl Packed {
         let mut layer = FileLayer::new(true);
         let added = layer.add_file(inner, from);
         added.with_context(|| format!("cannot read {}", from.display()))?;
-        self.layers.push(layer);
+        self.layers.push(layer.finish()?);
         Ok(())
     }
 
@@ -228,7 +233,7 @@ impl Packed {
         self.warnings.extend(rules.warnings(&names));
         let mut layer = layer_of(Path::new(SITE_DIRECTORY), &entries, false)?;
         rules.add_to(&mut layer)?;
-        self.layers.push(layer);
+        self.layers.push(layer.finish()?);
         self.site_rules = rules.kinds();
         self.site_files = Some(names);
         self.roles.site = Some(SiteSettings {

@@ -5,6 +5,7 @@ mod check;
 mod docker_login;
 mod files;
 mod inspect;
+mod layer_cache;
 mod previous;
 mod prune;
 mod report;

@@ -5,6 +5,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tar::{EntryType, Header};
@@ -72,11 +73,49 @@ impl FileLayer {
         Ok(layer)
     }
 
-    /// Also returns the digest of the uncompressed archive.
-    pub(crate) fn finish(self) -> io::Result<(Layer, Digest)> {
+    /// Completes the archive.
+    ///
+    /// # Errors
+    /// If it cannot be compressed.
+    pub fn finish(self) -> io::Result<PackedLayer> {
         let Hashed(output, hasher) = self.archive.into_inner()?;
-        let layer = Layer::new(&format!("{TAR_LAYER}+gzip"), output.finish()?.into());
-        Ok((layer, hasher.finish()))
+        Ok(PackedLayer::new(output.finish()?.into(), hasher.finish()))
+    }
+}
+
+/// A complete [`FileLayer`].
+pub struct PackedLayer {
+    pub(crate) layer: Layer,
+    /// The digest of the uncompressed archive.
+    pub(crate) diff_id: Digest,
+}
+
+impl PackedLayer {
+    fn new(content: Bytes, diff_id: Digest) -> Self {
+        let layer = Layer::new(&format!("{TAR_LAYER}+gzip"), content);
+        Self { layer, diff_id }
+    }
+
+    /// Writes it for [`Self::restore`].
+    ///
+    /// # Errors
+    /// Those of `output`.
+    pub fn save(&self, mut output: impl Write) -> io::Result<()> {
+        output.write_all(self.header().as_bytes())?;
+        output.write_all(&self.layer.content)
+    }
+
+    /// `None` if the bytes are damaged.
+    pub fn restore(mut saved: Bytes) -> Option<Self> {
+        let header = saved.split_to(saved.iter().position(|byte| *byte == b'\n')? + 1);
+        let (diff_id, _) = str::from_utf8(&header).ok()?.split_once(' ')?;
+        Some(Self::new(saved, diff_id.parse().ok()?)).filter(|packed| header == packed.header())
+    }
+
+    /// The diff ID, and a checksum of it and the content.
+    fn header(&self) -> String {
+        let both = format!("{}{}", self.diff_id, self.layer.descriptor.digest);
+        format!("{} {}\n", self.diff_id, Digest::of(both.as_bytes()))
     }
 }
 

@@ -58,7 +58,7 @@ pub use spin::SpinBundle;
 /// Items for the other crates of this workspace.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::file_layer::FileLayer;
+    pub use crate::file_layer::{FileLayer, PackedLayer};
     pub use crate::roles::{
         FileRoles, READ_ONLY_MAX, RESERVED_DIRECTORY, SITE_DIRECTORY, SiteSettings,
     };

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::config::RunConfig;
 use crate::contents::{Contents, Kind, NotWasm};
-use crate::file_layer::FileLayer;
+use crate::file_layer::{FileLayer, PackedLayer};
 use crate::layout::{AUTO_PRUNE, CREATED, IMAGE_CONFIG, Layer, MANIFEST, WASM_CONFIG, WASM_LAYER};
 use crate::roles::{FileRoles, RolesFile};
 use crate::{Digest, spin};
@@ -92,6 +92,10 @@ impl Package {
         files: Vec<FileLayer>,
         roles: &FileRoles,
     ) -> std::io::Result<Self> {
+        let files = files
+            .into_iter()
+            .map(FileLayer::finish)
+            .collect::<Result<_, _>>()?;
         Self::with_named_program(program, None, files, roles)
     }
 
@@ -103,7 +107,7 @@ impl Package {
     pub fn with_named_program(
         program: Option<Self>,
         path: Option<String>,
-        files: Vec<FileLayer>,
+        files: Vec<PackedLayer>,
         roles: &FileRoles,
     ) -> std::io::Result<Self> {
         let roles = &RolesFile {
@@ -112,8 +116,10 @@ impl Package {
         };
         let mut layers = program.map_or_else(Vec::new, |program| program.layers);
         let mut diff_ids = Vec::from_iter(layers.iter().map(|layer| layer.descriptor.digest));
-        for archive in files.into_iter().chain([FileLayer::of_roles(roles)?]) {
-            let (layer, diff_id) = archive.finish()?;
+        for PackedLayer { layer, diff_id } in files
+            .into_iter()
+            .chain([FileLayer::of_roles(roles)?.finish()?])
+        {
             layers.push(layer);
             diff_ids.push(diff_id);
         }
@@ -167,7 +173,7 @@ impl Package {
     /// When the archive cannot be completed.
     #[doc(hidden)]
     pub fn with_layer(mut self, files: FileLayer) -> std::io::Result<Self> {
-        let (layer, diff_id) = files.finish()?;
+        let PackedLayer { layer, diff_id } = files.finish()?;
         self.layers.push(layer);
         if let Some(Value::Array(all)) = self.config.pointer_mut("/rootfs/diff_ids") {
             all.push(json!(diff_id));
