@@ -115,12 +115,20 @@ pub(crate) fn flush() {
     STDERR.flush();
 }
 
-/// The same, and the error that ends the process.
+/// Ends the process with the exit code of a guest, and without a message.
+#[derive(Debug, thiserror::Error)]
+#[error("exit code {0}")]
+pub(crate) struct ExitWith(pub(crate) u8);
+
+/// As [`flush`], and logs the error that ends the process.
 pub(crate) fn finish(options: &LoggingArgs, result: anyhow::Result<()>) -> ExitCode {
     flush();
     let Err(error) = result else {
         return ExitCode::SUCCESS;
     };
+    if let Some(ExitWith(code)) = error.downcast_ref() {
+        return ExitCode::from(*code);
+    }
     let message = crate::common::output::sentence(&error);
     if options.log_format == LogFormat::Json && tracing::enabled!(tracing::Level::ERROR) {
         tracing::error!("{message}");

@@ -26,6 +26,7 @@ macro_rules! pages {
 
 pages! {
     apps: "guides/apps",
+    commands: "guides/commands",
     dashboard: "guides/dashboard",
     data: "guides/data",
     databases: "guides/databases",

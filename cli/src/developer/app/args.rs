@@ -21,8 +21,10 @@ pub(super) enum AppCommand {
     List,
     /// Show an application's health, URLs, releases and last traps
     Status(Name),
-    /// Print the recent output of all pods, also after scaling to zero
+    /// Print the recent output of all pods and workers, also after scaling to zero
     Logs(LogsArgs),
+    /// Run a command in a new pod, with the application's image, settings and data
+    Run(RunArgs),
     /// Set the number of pods
     #[command(allow_missing_positional = true)]
     Scale(ScaleArgs),
@@ -90,4 +92,16 @@ pub(super) struct DeleteArgs {
     /// Do not ask for confirmation
     #[arg(short, long)]
     pub(super) yes: bool,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct RunArgs {
+    #[command(flatten)]
+    pub(super) app: Name,
+    /// Time limit for the command to start
+    #[arg(long, default_value = "5m", value_parser = parse::duration)]
+    pub(super) timeout: Duration,
+    /// Arguments for the guest, such as `manage.py createsuperuser`; there is no shell
+    #[arg(last = true, required = true)]
+    pub(super) args: Vec<String>,
 }

@@ -11,11 +11,11 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::args::DeleteArgs;
-use super::lookup;
 use super::model::{App, id, is_controlled_by, name};
 use super::references::references;
 use super::releases::{images, releases};
 use super::session::{Session, bounded};
+use super::{lookup, workers};
 use crate::common::output::{self, Format};
 use crate::developer::deploy::Target;
 use crate::developer::deploy::event_warnings::contents;
@@ -41,6 +41,8 @@ const TAG: &str = "deploy";
 struct Plan {
     /// Kinds and names. The application is last, so that an interrupted command can be repeated.
     objects: Vec<(&'static str, String)>,
+    /// The garbage collector deletes them with the application.
+    workers: Vec<String>,
     /// The repository whose tag is removed.
     repository: Option<String>,
     kept: BTreeSet<String>,
@@ -91,7 +93,7 @@ impl Plan {
         let objects = self.objects.iter().rev().map(|(kind, name)| id(kind, name));
         let tag = self.repository.iter().map(|name| tag_id(name));
         Report {
-            deleted: objects.chain(tag).collect(),
+            deleted: objects.chain(self.workers.clone()).chain(tag).collect(),
             kept: self.kept.iter().cloned().collect(),
             discarded: self.discarded.clone(),
         }
@@ -147,6 +149,11 @@ async fn plan(target: &Target, app: &App) -> anyhow::Result<Plan> {
         related.extend(objects.into_iter().map(|object| (kind, object)));
     }
     let mut plan = Plan::new(app, &templates, &related);
+    plan.workers = workers::of(target, app)
+        .await?
+        .iter()
+        .map(App::id)
+        .collect();
     if app.is_deployed() {
         plan.repository = tagged_repository(target, app, &templates).await;
     }

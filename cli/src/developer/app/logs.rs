@@ -8,12 +8,13 @@ use euston_api::logs::{Line, Logs, PATH};
 use euston_client::errors;
 use euston_gateway::annotations::ACCESS_LOG;
 use euston_gateway::model::ACCESS_LOG_KIND;
+use futures::future::try_join_all;
 use jiff::Timestamp;
 
 use super::args::LogsArgs;
-use super::lookup;
 use super::model::App;
 use super::session::{Session, bounded};
+use super::{lookup, workers};
 use crate::common::output::{self, Format};
 use crate::developer::deploy::Target;
 use crate::developer::deploy::json::text;
@@ -112,58 +113,95 @@ fn render(line: &Line, app: &App, args: &LogsArgs, format: Format) -> anyhow::Re
     Ok(format!("{time}[{source}] {}\n", line.text))
 }
 
-pub(super) async fn run(session: &Session, args: &LogsArgs) -> anyhow::Result<()> {
-    let app = &bounded(lookup::selected(session, &args.app)).await?;
-    let mut request = Request {
-        app,
-        is_access: args.access,
-        since: (args.since).and_then(|age| Timestamp::now().checked_sub(age).ok()),
-        tail: args.tail,
-        cursor: None,
-    };
-    let mut reported = None;
-    loop {
-        let warning = match request.send(&session.target).await? {
+/// Reads the log of one workload.
+struct Reader<'a> {
+    request: Request<'a>,
+    /// The last warning.
+    reported: Option<String>,
+}
+
+impl Reader<'_> {
+    /// The lines since the last call.
+    async fn next(&mut self, target: &Target) -> anyhow::Result<Vec<Line>> {
+        let request = &mut self.request;
+        let (lines, warning) = match request.send(target).await? {
             Err(error) if request.cursor.is_none() => return Err(error),
-            Err(error) => Some(format!("{}; retrying", output::sentence(&error))),
+            Err(error) => (
+                Vec::new(),
+                Some(format!("{}; retrying", output::sentence(&error))),
+            ),
             Ok(logs) => {
                 if logs.gap && request.cursor.is_some() {
                     eprintln!("warning: lines were dropped before they could be read");
                 } else if logs.gap {
-                    let more = if args.access {
+                    let more = if request.is_access {
                         ""
                     } else {
                         "; `kubectl logs POD` has more"
                     };
                     eprintln!("warning: nodes keep only the most recent lines{more}");
                 }
-                if args.access
+                if request.is_access
                     && logs.lines.is_empty()
                     && request.cursor.is_none()
-                    && args.tail != Some(0)
+                    && request.tail != Some(0)
                 {
                     eprintln!(
                         "No request is logged. `gateway.access-log` or the annotation {ACCESS_LOG} turns the log on."
                     );
                 }
-                let lines = logs.lines.iter();
-                let lines = lines.map(|line| render(line, app, args, session.format));
-                match output::log(&lines.collect::<anyhow::Result<String>>()?) {
-                    Err(error) if is_broken_pipe(&error) => return Ok(()),
-                    written => written?,
-                }
                 let warning = unavailable(&logs);
                 (request.cursor, request.tail) = (Some(logs.cursor), None);
-                warning
+                (logs.lines, warning)
             }
         };
-        if let Some(text) = warning.as_ref().filter(|_| warning != reported) {
+        if let Some(text) = warning.as_ref().filter(|_| warning != self.reported) {
             eprintln!("warning: {text}");
+        }
+        self.reported = warning;
+        Ok(lines)
+    }
+}
+
+pub(super) async fn run(session: &Session, args: &LogsArgs) -> anyhow::Result<()> {
+    let (target, app) = (
+        &session.target,
+        &bounded(lookup::selected(session, &args.app)).await?,
+    );
+    let workers = bounded(workers::of(target, app)).await?;
+    let all = [app]
+        .into_iter()
+        .chain(workers.iter().filter(|_| !args.access));
+    let mut readers = Vec::from_iter(all.map(|app| Reader {
+        request: Request {
+            app,
+            is_access: args.access,
+            since: (args.since).and_then(|age| Timestamp::now().checked_sub(age).ok()),
+            tail: args.tail,
+            cursor: None,
+        },
+        reported: None,
+    }));
+    let mut tail = args.tail;
+    loop {
+        let batches = try_join_all(readers.iter_mut().map(|one| one.next(target))).await?;
+        let mut lines = Vec::from_iter(batches.into_iter().flatten());
+        if readers.len() > 1 {
+            lines.sort_by_key(|line| line.time);
+        }
+        let excess = tail
+            .take()
+            .map_or(0, |tail| lines.len().saturating_sub(tail as usize));
+        let lines = lines[excess..]
+            .iter()
+            .map(|line| render(line, app, args, session.format));
+        match output::log(&lines.collect::<anyhow::Result<String>>()?) {
+            Err(error) if is_broken_pipe(&error) => return Ok(()),
+            written => written?,
         }
         if !args.follow {
             return Ok(());
         }
-        reported = warning;
         tokio::time::sleep(POLL).await;
     }
 }

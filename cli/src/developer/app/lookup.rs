@@ -3,6 +3,7 @@
 use anyhow::{Context, bail, ensure};
 use euston_api::names;
 use euston_api::selector::LabelSelector;
+use euston_release::commands::COMMAND;
 use futures::future::try_join_all;
 use serde_json::Value;
 
@@ -12,7 +13,7 @@ use super::model::{App, KINDS, SPIN_APP, assemble, controller};
 use super::session::Session;
 use crate::developer::deploy::Target;
 
-/// The applications of the namespace, without the Jobs of CronJobs.
+/// The applications of the namespace, without the Jobs of CronJobs and commands.
 pub(crate) async fn all(target: &Target) -> anyhow::Result<Vec<App>> {
     let lists = KINDS.map(|kind| async move {
         let objects = match kind {
@@ -22,7 +23,10 @@ pub(crate) async fn all(target: &Target) -> anyhow::Result<Vec<App>> {
         anyhow::Ok(objects.into_iter().map(move |object| (kind, object)))
     });
     let objects = try_join_all(lists).await?.into_iter().flatten();
-    let objects = objects.filter(|(kind, object)| *kind != "Job" || controller(object).is_none());
+    let objects = objects.filter(|(kind, object)| {
+        *kind != "Job"
+            || (controller(object).is_none() && object["metadata"]["labels"][COMMAND].is_null())
+    });
     Ok(assemble(objects.collect()))
 }
 

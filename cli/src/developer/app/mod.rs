@@ -4,6 +4,7 @@
 //! and each command has a module.
 
 mod args;
+mod attach;
 mod delete;
 mod health;
 mod logs;
@@ -13,10 +14,12 @@ mod queues;
 mod references;
 mod releases;
 mod rollback;
+mod run;
 mod scale;
 mod session;
 mod status;
 mod wait;
+mod workers;
 
 pub(crate) use self::args::AppArgs;
 use self::args::AppCommand;
@@ -35,7 +38,9 @@ pub(crate) async fn run(args: &AppArgs, global: &Global) -> anyhow::Result<()> {
     let access = args.scope.access();
     let access = match &args.command {
         AppCommand::List | AppCommand::Status(_) | AppCommand::Logs(_) => access,
-        AppCommand::Scale(_) | AppCommand::Rollback(_) => access.destructive(true),
+        AppCommand::Run(_) | AppCommand::Scale(_) | AppCommand::Rollback(_) => {
+            access.destructive(true)
+        }
         AppCommand::Delete(args) => access.destructive(true).confirmed(args.yes),
     };
     let session = &Session::open(access, global).await?;
@@ -43,6 +48,7 @@ pub(crate) async fn run(args: &AppArgs, global: &Global) -> anyhow::Result<()> {
         AppCommand::List => bounded(status::list(session)).await,
         AppCommand::Status(name) => bounded(status::show(session, name)).await,
         AppCommand::Logs(args) => Box::pin(logs::run(session, args)).await,
+        AppCommand::Run(args) => Box::pin(run::run(session, args)).await,
         AppCommand::Scale(args) => Box::pin(scale::run(session, args)).await,
         AppCommand::Rollback(args) => Box::pin(rollback::run(session, args)).await,
         AppCommand::Delete(args) => Box::pin(delete::run(session, args)).await,

@@ -4,6 +4,7 @@ use anyhow::bail;
 use euston_api::scaling::SCALE_TO_ZERO;
 use euston_api::time::human_duration;
 use euston_builder::project::NAME_LABEL;
+use euston_release::commands::{COMMAND, DERIVED_FROM};
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -107,6 +108,11 @@ impl App {
         self.object["metadata"]["labels"][NAME_LABEL] == self.name()
     }
 
+    /// Whether it is a named worker of another application.
+    pub(crate) fn is_worker(&self) -> bool {
+        self.annotation(DERIVED_FROM).is_some()
+    }
+
     pub(super) fn scales_to_zero(&self) -> bool {
         self.annotation(SCALE_TO_ZERO).is_some()
     }
@@ -137,7 +143,9 @@ impl App {
         let labels = &self.template()["metadata"]["labels"];
         let selector = service["spec"]["selector"].as_object();
         selector.is_some_and(|all| {
-            !all.is_empty() && all.iter().all(|(key, value)| labels[key] == *value)
+            !all.is_empty()
+                && labels[COMMAND].is_null()
+                && all.iter().all(|(key, value)| labels[key] == *value)
         })
     }
 }

@@ -16,7 +16,7 @@ use super::references::references;
 use super::releases::{self, Release, State, content, images, spec_fields};
 use super::session::{Session, bounded};
 use super::wait::{self, Outcome};
-use super::{health, lookup, status};
+use super::{health, lookup, status, workers};
 use crate::common::output::{self, Format};
 use crate::developer::deploy::progress::release_status;
 use crate::developer::deploy::{Target, events};
@@ -61,6 +61,7 @@ pub(super) async fn run(session: &Session, args: &RollbackArgs) -> anyhow::Resul
                 skipped.extend(
                     passed.map(|one| format!("revision {} never became ready", one.revision)),
                 );
+                workers::wait(target, app, args.timeout).await?;
                 return report(session, app, release, &skipped);
             }
             Outcome::Crashed(why) => skipped.push(format!("revision {revision} crashes: {why}")),

@@ -16,7 +16,9 @@ use crate::common::output::{self, Format};
 /// # Errors
 /// If it has no such count, or a controller would undo the change.
 fn scaled_kind(app: &App, replicas: i32, autoscalers: &[Value]) -> anyhow::Result<&'static str> {
-    app.ensure_independent()?;
+    if !app.is_worker() {
+        app.ensure_independent()?;
+    }
     let id = app.id();
     ensure!(
         !matches!(app.kind, "Job" | "DaemonSet"),

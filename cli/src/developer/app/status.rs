@@ -14,7 +14,7 @@ use super::health::{self, Children};
 use super::model::{App, age, id, name};
 use super::releases::{images, releases};
 use super::session::Session;
-use super::{logs, lookup, queues};
+use super::{logs, lookup, queues, workers};
 use crate::common::output::{self, Format};
 use crate::developer::deploy::json::{items, text};
 use crate::developer::deploy::{Target, url};
@@ -189,6 +189,7 @@ struct Status<'a> {
     variables: Vec<&'a str>,
     releases: Vec<ReleaseSummary<'a>>,
     events: Vec<queues::Queue>,
+    workers: Vec<workers::Summary>,
     traps: Vec<Trap>,
     /// As in `euston status`.
     problems: &'a [Problem],
@@ -224,6 +225,7 @@ pub(super) async fn show(session: &Session, argument: &Name) -> anyhow::Result<(
         variables: variables.map(|one| text(&one["name"])).collect(),
         releases: releases.collect(),
         events: queues::load(target, app, &routes.services).await?,
+        workers: workers::summaries(target, app).await?,
         traps: traps(target, app).await,
         problems: &routes.problems,
     };
@@ -308,6 +310,9 @@ impl Status<'_> {
         }
         if !self.problems.is_empty() {
             write!(out, "\n{}", status::describe(self.problems, 0))?;
+        }
+        if !self.workers.is_empty() {
+            write!(out, "\n{}", workers::table(&self.workers))?;
         }
         if !self.events.is_empty() {
             write!(out, "\n{}", queues::table(&self.events))?;

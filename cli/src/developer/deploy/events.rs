@@ -207,6 +207,13 @@ impl Changes {
             .collect()
     }
 
+    pub(super) async fn create_broker(&self, target: &Target) -> anyhow::Result<()> {
+        if let Some(broker) = &self.broker {
+            target.apply(broker, false).await?;
+        }
+        Ok(())
+    }
+
     /// Creates the Broker. Earlier releases that list no subscriptions get the present ones, for a rollback.
     pub(super) async fn begin(
         &self,
@@ -214,9 +221,7 @@ impl Changes {
         plan: &Plan,
         previous: &Value,
     ) -> anyhow::Result<()> {
-        if let Some(broker) = &self.broker {
-            target.apply(broker, false).await?;
-        }
+        self.create_broker(target).await?;
         if !previous.is_null() && listed(previous).is_none() {
             let active = self
                 .live

@@ -15,7 +15,7 @@ use crate::common::output::{self, Format};
 
 const STREAMS_MAX: usize = 32;
 /// A longer line is split.
-const LINE_BYTES_MAX: u64 = 64 << 10;
+pub(super) const LINE_BYTES_MAX: u64 = 64 << 10;
 /// Earlier lines to show of a pod.
 const TAIL_LINES: i64 = 1000;
 const INTERVAL: Duration = Duration::from_millis(100);

@@ -13,6 +13,7 @@ use euston_api::scaling::{
 };
 use euston_builder::project::{File, NAME_LABEL};
 use euston_images::Digest;
+use euston_release::commands::{NAMED_WORKERS, READY_SECONDS, SANDBOX_WORKERS};
 use euston_release::{Exposure, Https, Objects};
 use euston_spin::{BucketScope, RUNTIME_CONFIG_PATH};
 use serde_json::{Value, json};
@@ -25,8 +26,6 @@ use super::{buckets, events, gateway, process_mode};
 
 const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
 const CONSUMER_GROUP: &str = "euston.dev/consumer-group";
-/// A command without a port is ready at once, so one that fails at its start would replace the previous release.
-const DAEMON_READY_SECONDS: u32 = 3;
 
 /// Everything that one write of the workload commits.
 pub(super) struct Release<'a> {
@@ -130,7 +129,12 @@ impl Release<'_> {
             annotate(&mut template, key, Some(value));
         }
         annotate(&mut template, SANDBOX_REQUESTS, args.sandbox_requests);
-        annotate(&mut template, process_mode::WORKERS, file.sandbox.workers);
+        annotate(&mut template, SANDBOX_WORKERS, file.sandbox.workers);
+        annotate(
+            &mut template,
+            NAMED_WORKERS,
+            (!plan.workers.is_empty()).then(|| json!(plan.workers)),
+        );
         let timeout = file.request_timeout.map(|limit| limit.as_secs());
         annotate(&mut template, REQUEST_TIMEOUT, timeout);
         annotate(&mut template, REQUESTS_AT_ONCE, file.requests_at_once);
@@ -164,7 +168,7 @@ impl Release<'_> {
             self.object("apps/v1", "Deployment", &plan.name, "spec", &spec)
         };
         if plan.workload == Workload::Daemon {
-            workload["spec"]["minReadySeconds"] = json!(DAEMON_READY_SECONDS);
+            workload["spec"]["minReadySeconds"] = json!(READY_SECONDS);
         }
         let idle = args
             .scale_to_zero

@@ -4,7 +4,8 @@
 //!   `edition` adds the defaults that suit the guest.
 //! - `workload`, `plan` and `manifests` decide what to run, and `reset` how an existing workload changes. `events` has its Triggers and PingSources,
 //!   and `gateway` its domains and protections. `exposure` validates the Service and the Ingress that follow from those.
-//! - `rollout` runs `apply` and `wait`, and then verifies the addresses with `url` and `domains`.
+//! - `rollout` runs `apply` (`validate`, `migrate`, `release_command` and the writes) and `wait`, verifies the addresses with
+//!   `url` and `domains`, and waits for the `workers`.
 
 mod apply;
 mod args;
@@ -12,6 +13,7 @@ mod artifact;
 mod buckets;
 mod build;
 mod changes;
+pub(crate) mod command_job;
 mod crash;
 mod data;
 mod domains;
@@ -30,6 +32,7 @@ mod plan;
 mod probe;
 mod process_mode;
 pub(crate) mod progress;
+mod release_command;
 mod removals;
 mod replace;
 mod reset;
@@ -39,10 +42,12 @@ mod site;
 mod target;
 pub(crate) mod upload;
 pub(crate) mod url;
+mod validate;
 mod variables;
-mod versions;
+pub(crate) mod versions;
 mod wait;
 mod watch;
+pub(crate) mod workers;
 mod workload;
 
 use anyhow::{bail, ensure};
@@ -107,6 +112,9 @@ async fn once(args: &mut DeployArgs, access: Access<'_>, global: &Global) -> any
             eprintln!(
                 "warning: the manifests do not include the SQL of stores.migrations and stores.sqlite"
             );
+        }
+        if plan.release_command.is_some() {
+            eprintln!("warning: the manifests do not include the release command");
         }
         if plan.events.is_some() && args.namespace.is_none() {
             eprintln!("warning: K_SINK assumes the namespace default; use --namespace");

@@ -9,8 +9,9 @@ use euston_api::keyvalue::DEFAULT_BUCKET;
 use euston_builder::project::workload_name;
 use euston_events::BROKER_HOST;
 use euston_interfaces::{Provider, uses};
-use euston_project::Events;
-use euston_project::values::DEFAULT_LABEL;
+use euston_project::values::{self, DEFAULT_LABEL};
+use euston_project::{Events, ReleaseCommand};
+use euston_release::commands::Worker;
 use euston_spin::{
     AllowedHosts, App, ENV_LISTEN_ADDR, RuntimeConfig, Variables, variable_env_name,
 };
@@ -43,6 +44,8 @@ pub(super) struct Plan {
     pub(super) image: String,
     pub(super) workload: Workload,
     pub(super) is_resident: bool,
+    pub(super) release_command: Option<ReleaseCommand>,
+    pub(super) workers: Vec<Worker>,
     pub(super) env: Environment,
     /// Spin's runtime configuration.
     pub(super) config: Option<String>,
@@ -86,6 +89,8 @@ impl Plan {
             name,
             workload: Workload::new(args, guest)?,
             is_resident,
+            release_command: None,
+            workers: Vec::new(),
             env,
             config,
             domains: domains.cloned().collect(),
@@ -139,6 +144,7 @@ impl Plan {
             plan.warnings.extend(process_mode::warnings(args));
         }
         plan.set_port_variable(args);
+        plan.set_commands(args, guest)?;
         plan = plan.in_namespace(args.namespace.as_deref().unwrap_or("default"));
         let mut stores = Vec::new();
         if let Guest::Spin(app) = guest {
@@ -178,6 +184,36 @@ impl Plan {
         plan.data = Data::new(args, &plan.name, &stores, scripts)?;
         plan.warnings.append(&mut plan.data.warnings);
         Ok(plan)
+    }
+
+    fn set_commands(&mut self, args: &DeployArgs, guest: Guest) -> anyhow::Result<()> {
+        let Some(file) = args.project.as_ref().map(|one| &one.file) else {
+            return Ok(());
+        };
+        self.release_command.clone_from(&file.release);
+        for one in file.workers.iter().cloned() {
+            let worker = Worker {
+                name: one.name,
+                args: one.args,
+                replicas: one.replicas,
+            };
+            let name = worker.deployment_name(&self.name);
+            values::name(&name).map_err(|why| anyhow!("the worker {name}: {why}"))?;
+            self.workers.push(worker);
+        }
+        ensure!(
+            !self.has_commands() || matches!(guest, Guest::Command | Guest::Resident),
+            "[release] and [[workers]] require a guest that is a command, and not a handler, site or Spin application"
+        );
+        ensure!(
+            self.workers.is_empty() || self.workload != Workload::Job,
+            "[[workers]] require an application that keeps running; set `port` or `worker = true`"
+        );
+        Ok(())
+    }
+
+    pub(super) fn has_commands(&self) -> bool {
+        self.release_command.is_some() || !self.workers.is_empty()
     }
 
     /// A command with only `--port` keeps the variables that it had in 0.3.0.

@@ -7,9 +7,6 @@ use euston_project::{Adapter, Mode};
 
 use super::args::DeployArgs;
 
-/// On a pod: the number of its sandboxes.
-pub(super) const WORKERS: &str = "euston.dev/workers";
-
 /// `None` unless the guest is the result of an adapter that has modes.
 pub(super) fn of(args: &DeployArgs) -> Option<Mode> {
     let project = args.project.as_ref()?;

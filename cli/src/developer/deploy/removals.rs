@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use euston_release::commands::{NAMED_WORKERS, Worker};
 use euston_release::{HTTP_PORTS, Objects, RELEASE, REQUEST};
 use euston_spin::{ENV_LISTEN_ADDR, RUNTIME_CONFIG_PATH};
 use serde_json::Value;
@@ -10,7 +11,8 @@ use super::json::{items, text};
 
 const GRACE_PERIOD: &str = "terminationGracePeriodSeconds";
 /// Fields that are named by their entries, or by their effects.
-const LISTED: [&str; 6] = [
+const LISTED: [&str; 7] = [
+    NAMED_WORKERS,
     RELEASE,
     REQUEST,
     "env",
@@ -89,10 +91,16 @@ fn missing(prefix: &str, before: &Value, after: &Value, found: &mut Vec<String>)
     }
 }
 
-/// The containers, variables and mounts: what identifies each, and its description.
+/// The workers, containers, variables and mounts: what identifies each, and its description.
 fn settings(workload: &Value) -> Vec<(String, String)> {
     let pod = &workload["spec"]["template"]["spec"];
-    let mut all = Vec::new();
+    let workers = Worker::all(&workload["spec"]["template"]).unwrap_or_default();
+    let mut all = Vec::from_iter(workers.iter().map(|one| {
+        (
+            format!("worker/{}", one.name),
+            format!("worker {}", one.name),
+        )
+    }));
     for container in items(&pod["containers"]) {
         let owner = text(&container["name"]);
         all.push((owner.to_owned(), format!("container {owner}")));

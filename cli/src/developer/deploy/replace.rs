@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{bail, ensure};
 use euston_data::names::{APPLICATION_ANNOTATION, LOCAL_ANNOTATION};
 use euston_images::{ImageClient, Reference};
+use euston_release::commands::{NAMED_WORKERS, RELEASE_COMMAND};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
@@ -14,7 +15,7 @@ use super::json::{items, text};
 use super::target::Target;
 use super::wait::Rollout;
 use super::workload::Workload;
-use super::{apply, versions};
+use super::{apply, validate, versions};
 
 /// Waits for the rollout, and returns warnings. `previous` is the Deployment, which `euston deploy` created.
 pub(super) async fn run(
@@ -29,6 +30,12 @@ pub(super) async fn run(
         "{name} exists; only its variables can be changed together with its program"
     );
     let mut template = previous["spec"]["template"].clone();
+    ensure!(
+        [RELEASE_COMMAND, NAMED_WORKERS]
+            .iter()
+            .all(|key| template["metadata"]["annotations"][key].is_null()),
+        "{name} has a release command or workers; use `euston deploy`"
+    );
     let container = main_container(&mut template, name)?;
     let is_compatible = match plan.workload {
         Workload::Http(_) => container["ports"].is_array(),
@@ -44,7 +51,7 @@ pub(super) async fn run(
     };
     versions::check(target, &plan).await?;
     let mut warnings = Vec::new();
-    let data = apply::data_annotations(target, &plan, previous, &mut warnings).await?;
+    let data = validate::data_annotations(target, &plan, previous, &mut warnings).await?;
     // The tag moves last, as in `apply`.
     let images = ImageClient::new(target.client.clone());
     let tag = format!("{}:deploy", plan.repository);

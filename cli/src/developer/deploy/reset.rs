@@ -9,6 +9,7 @@ use euston_api::scaling::{
     REPLICAS_MAX, REPLICAS_MIN, REQUESTS_PER_POD, SANDBOX_REQUESTS, SCALE_TO_ZERO,
 };
 use euston_data::names::{APPLICATION_ANNOTATION, LOCAL_ANNOTATION, SHARED_ANNOTATION};
+use euston_release::commands::RELEASE_COMMAND;
 use euston_spin::{PREFIX_ANNOTATION, SCOPE_ANNOTATION};
 use serde_json::{Value, json};
 
@@ -24,8 +25,9 @@ const FILE_ANNOTATIONS: [&str; 5] = [
     ROLLOUT_CHECK,
 ];
 /// The pods' annotations and the container's fields that flags set.
-const POD_ANNOTATIONS: [&str; 6] = [
+const POD_ANNOTATIONS: [&str; 7] = [
     RELEASE,
+    RELEASE_COMMAND,
     APPLICATION_ANNOTATION,
     LOCAL_ANNOTATION,
     SHARED_ANNOTATION,

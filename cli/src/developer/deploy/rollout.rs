@@ -14,7 +14,7 @@ use super::plan::Plan;
 use super::target::Target;
 use super::wait::Rollout;
 use super::workload::Workload;
-use super::{apply, domains, gateway, progress, removals, site, url};
+use super::{apply, domains, gateway, progress, removals, site, url, workers};
 use crate::common::output::{self, Format};
 use crate::developer::image::Source;
 
@@ -103,7 +103,15 @@ pub(super) async fn run(
         spinner.set_message(format!("pushing to {}", target.server));
         let plan = apply::with_repository(target, args, plan).await;
         let plan = &plan.in_namespace(&target.namespace);
-        let mut applied = apply::run(target, args, (source, plan), migrated, &mut warnings).await?;
+        let mut applied = apply::run(
+            target,
+            args,
+            (source, plan),
+            migrated,
+            &mut warnings,
+            &spinner,
+        )
+        .await?;
         let rollout = Rollout {
             kind: plan.workload.kind(),
             name: &plan.name,
@@ -161,6 +169,7 @@ pub(super) async fn run(
             ..plan.clone()
         };
         let (url, domains) = urls(target, plan, &service, &mut warnings).await?;
+        Box::pin(workers::wait(target, &workload, &spinner)).await?;
         Ok(Deployed {
             kind: plan.workload.kind(),
             name: plan.name.clone(),
@@ -183,7 +192,7 @@ pub(super) async fn run(
             warnings: std::mem::take(&mut warnings),
         })
     };
-    let limit = args.timeout();
+    let limit = args.timeout() + plan.release_command.iter().map(|one| one.timeout).sum();
     let result = tokio::time::timeout(limit, Box::pin(work)).await;
     let state = spinner.message();
     spinner.finish_and_clear();

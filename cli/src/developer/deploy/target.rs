@@ -53,7 +53,7 @@ impl Target {
             "Job" => ("batch", "v1"),
             "HorizontalPodAutoscaler" => ("autoscaling", "v2"),
             "EndpointSlice" => ("discovery.k8s.io", "v1"),
-            "Ingress" => ("networking.k8s.io", "v1"),
+            "Ingress" | "NetworkPolicy" => ("networking.k8s.io", "v1"),
             "SpinApp" => ("core.spinkube.dev", "v1alpha1"),
             "Broker" | "Trigger" => ("eventing.knative.dev", "v1"),
             "PingSource" => ("sources.knative.dev", "v1"),
@@ -152,6 +152,42 @@ impl Target {
                 Err(error) => return Err(self.error("write", kind, error)),
                 Ok(_) => return Ok(()),
             }
+        }
+    }
+
+    /// Returns the new object, or `None` if its name is taken.
+    pub(crate) async fn create(&self, object: &Value) -> anyhow::Result<Option<Value>> {
+        let (kind, new) = (
+            text(&object["kind"]),
+            serde_json::from_value(object.clone())?,
+        );
+        match Box::pin(self.api(kind).create(&PostParams::default(), &new)).await {
+            Ok(created) => Ok(Some(json!(created))),
+            Err(error) if errors::is_already_exists(&error) => Ok(None),
+            Err(error) => Err(self.error("create", kind, error)),
+        }
+    }
+
+    /// Deletes an object once its dependents are gone. Leaves a successor with its name alone.
+    pub(crate) async fn delete_in_foreground(
+        &self,
+        kind: &str,
+        object: &Value,
+    ) -> anyhow::Result<()> {
+        let metadata = &object["metadata"];
+        let params = DeleteParams::foreground().preconditions(Preconditions {
+            uid: Some(text(&metadata["uid"]).to_owned()),
+            resource_version: None,
+        });
+        match self
+            .api(kind)
+            .delete(text(&metadata["name"]), &params)
+            .await
+        {
+            Err(error) if !matches!(code(&error), Some(404 | 409)) => {
+                Err(self.error("delete", kind, error))
+            }
+            _ => Ok(()),
         }
     }
 

@@ -27,7 +27,16 @@ pub(super) async fn check(target: &Target, plan: &Plan) -> anyhow::Result<()> {
         )
         .await?;
     }
+    if plan.has_commands() {
+        check_commands(target).await?;
+    }
     Ok(())
+}
+
+/// # Errors
+/// If there is such a member.
+pub(crate) async fn check_commands(target: &Target) -> anyhow::Result<()> {
+    require(target, "cannot run an application's other commands", "").await
 }
 
 async fn require(target: &Target, lack: &str, alternative: &str) -> anyhow::Result<()> {

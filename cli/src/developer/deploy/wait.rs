@@ -17,7 +17,7 @@ use super::target::Target;
 use super::{crash, listener};
 
 /// How long a rollout may be blocked before it fails, and how long a Job is observed for early failure.
-const GRACE: Duration = Duration::from_secs(3);
+pub(super) const GRACE: Duration = Duration::from_secs(3);
 /// How long a running server may listen only on other ports than its own.
 const LISTEN_PATIENCE: Duration = Duration::from_secs(12);
 const POLL_MIN: Duration = Duration::from_millis(20);
@@ -49,7 +49,7 @@ impl Rollout<'_> {
         let (mut stage, mut since) = (None, started);
         let mut running_since = HashMap::new();
         loop {
-            tokio::time::sleep((started.elapsed() / 40).clamp(POLL_MIN, POLL_MAX)).await;
+            tokio::time::sleep(poll_interval(started)).await;
             let poll = || async {
                 let workload = target.get(kind, name).await?;
                 ensure!(!workload.is_null(), "{kind} {name} was deleted");
@@ -127,6 +127,11 @@ impl Rollout<'_> {
     }
 }
 
+/// A wait is polled less often the longer it has taken.
+pub(super) fn poll_interval(started: Instant) -> Duration {
+    (started.elapsed() / 40).clamp(POLL_MIN, POLL_MAX)
+}
+
 fn without_restarts(template: &Value) -> Value {
     let mut template = template.clone();
     for key in RESTARTS {
@@ -136,7 +141,7 @@ fn without_restarts(template: &Value) -> Value {
 }
 
 /// Repeats a read whose connection failed. Behind a load balancer, another server responds when one is lost.
-async fn reconnecting<T, F>(read: impl Fn() -> F) -> anyhow::Result<T>
+pub(super) async fn reconnecting<T, F>(read: impl Fn() -> F) -> anyhow::Result<T>
 where
     F: Future<Output = anyhow::Result<T>>,
 {

@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use euston_builder::project::{self, FILE};
 use euston_builder::run::Build;
+use euston_project::ReleaseCommand;
+use euston_release::commands::COMMAND;
 use kube::Api;
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -14,6 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::args::DeployArgs;
 use super::artifact::Artifact;
 use super::changes::{Snapshot, Watched};
+use super::command_job::{RELEASE, RUN};
 use super::data::Migrations;
 use super::target::Target;
 use super::{edition, logs, manifests, rollout};
@@ -51,6 +54,7 @@ struct Watcher<'a> {
     /// Empty unless the last deployment succeeded.
     deployed: Vec<Value>,
     migrated: Migrations,
+    release_command: Option<ReleaseCommand>,
 }
 
 /// Runs until it is dropped, or the cluster stays unreachable. A failed build or rollout is reported, and the next change
@@ -75,6 +79,7 @@ pub(super) async fn run(
         logs: JoinSet::new(),
         deployed: Vec::new(),
         migrated: Migrations::new(),
+        release_command: None,
     };
     let mut last_error = String::new();
     loop {
@@ -218,12 +223,15 @@ impl Watcher<'_> {
             self.logs.shutdown().await;
             self.logs.spawn(logs::follow(
                 Api::namespaced(self.target.client.clone(), &self.target.namespace),
-                project::selector(&plan.name),
+                format!("app={},{COMMAND} notin ({RUN},{RELEASE})", plan.name),
                 plan.name.clone(),
                 self.global.output,
             ));
         }
-        if objects == self.deployed && plan.data.migrations == self.migrated {
+        if objects == self.deployed
+            && plan.data.migrations == self.migrated
+            && plan.release_command == self.release_command
+        {
             return Ok(());
         }
         self.deployed.clear();
@@ -231,13 +239,15 @@ impl Watcher<'_> {
         let mut migrated = std::mem::take(&mut self.migrated);
         let result = tokio::select! {
             result = Box::pin(rollout::run(&self.target, args, source, plan, &mut migrated)) => Some(result),
-            () = self.changed(inputs) => None,
+            // The next deployment would have to wait for an abandoned release command.
+            () = self.changed(inputs), if plan.release_command.is_none() => None,
         };
         self.migrated = migrated;
         match result {
             Some(Ok(result)) => {
                 result.print(&self.target, self.global.output)?;
                 self.deployed = objects;
+                self.release_command.clone_from(&plan.release_command);
             }
             Some(Err(error)) => eprintln!("error: {}", output::sentence(&error)),
             None => {}

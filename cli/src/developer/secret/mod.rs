@@ -179,6 +179,7 @@ async fn set(session: &Session, secret: &str, key: &str, value: &[u8]) -> anyhow
     for app in users.iter().filter(|_| is_changed) {
         let effect = match app.annotation(RESTART_ON_CONFIG_CHANGE) {
             Some("true") => "restarts with the new value",
+            _ if app.is_worker() => "restarts after its application",
             _ => "keeps the old value in its variables until its pods are replaced",
         };
         eprintln!("{} {effect}", app.id());

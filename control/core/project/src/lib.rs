@@ -1,6 +1,6 @@
 //! The format of `euston.toml`; see docs/reference/euston-toml.md. No I/O.
 //!
-//! - `settings`, `file`, `content`, `image`, `sandbox` and `events` list the keys, and `reader` reads them with their line numbers.
+//! - `settings`, `file`, `content`, `image`, `sandbox`, `commands` and `events` list the keys, and `reader` reads them with their line numbers.
 //! - `edition` has the defaults that depend on the edition.
 //! - [`values`] parses the values that keys share with the flags of `euston deploy`.
 //! - `env_file` parses the files of `env-files`.
@@ -8,6 +8,7 @@
 //! - `migrations` decides what runs from a directory of SQL migrations.
 //! - `spin` reads the name and the build commands of a `spin.toml`.
 
+mod commands;
 mod content;
 #[doc(hidden)]
 pub mod dockerfile;
@@ -29,6 +30,7 @@ mod settings;
 mod spin;
 pub mod values;
 
+pub use commands::{ReleaseCommand, Worker};
 pub use content::{Adapter, Site};
 pub use edition::{Defaults, Edition};
 pub use events::{Events, Schedule, Subscription};

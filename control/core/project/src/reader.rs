@@ -91,6 +91,13 @@ impl<'a> Reader<'a> {
     }
 
     /// Does not count as reading the key.
+    pub(crate) fn is_list(&mut self, key: &'static str) -> Result<bool> {
+        let value = self.find(key)?;
+        self.known.pop();
+        Ok(value.is_some_and(|value| value.get_ref().as_array().is_some()))
+    }
+
+    /// Does not count as reading the key.
     pub(crate) fn has(&mut self, key: &'static str) -> Result<bool> {
         let value = self.find(key)?;
         self.known.pop();
@@ -239,7 +246,9 @@ impl<'a> Reader<'a> {
             if !parent.is_empty() && !places.contains(&("", parent)) {
                 places.push(("", parent));
             }
-            places.push((parent, leaf));
+            if !places.contains(&(parent, leaf)) {
+                places.push((parent, leaf));
+            }
         }
         let rank = |(parent, leaf): &(&str, &str)| (strsim::jaro(&name, leaf), *parent == table);
         let best = places.iter().max_by(|a, b| {

@@ -80,6 +80,8 @@ pub(crate) fn check_combinations(
             !is_worker,
             "has no effect without requests; use `replicas` under [scaling]",
         ),
+        ("release", !is_handler, needs_process),
+        ("workers", !is_handler, needs_process),
         ("worker", !(is_worker && is_handler), needs_process),
     ] {
         keys.require(key, applies, why)?;

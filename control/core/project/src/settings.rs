@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::commands::{ReleaseCommand, Worker};
 use crate::content::{self, Adapter, Site};
 use crate::edition::{Defaults, Edition};
 use crate::events::Events;
@@ -39,6 +40,8 @@ pub struct Settings {
     pub protocol: Option<Protocol>,
     pub worker: bool,
     pub sandbox: Sandbox,
+    pub release: Option<ReleaseCommand>,
+    pub workers: Vec<Worker>,
     pub site: Option<Site>,
     pub protect_event_paths: bool,
     pub gateway: Gateway,
@@ -90,6 +93,8 @@ impl Settings {
             protocol: keys.string("protocol", str::parse)?,
             worker: keys.boolean("worker")?,
             sandbox: Sandbox::read(&mut keys)?,
+            release: ReleaseCommand::read(&mut keys)?,
+            workers: Worker::read_all(&mut keys)?,
             site: Site::read(&mut keys)?,
             protect_event_paths: keys.boolean("protect-event-paths")?,
             gateway: Gateway::read(&mut keys)?,
@@ -116,6 +121,7 @@ impl Settings {
             "requires `subscriptions`",
         )?;
         settings.check_content(&mut keys)?;
+        keys.require("release", settings.release.is_some(), "requires `command`")?;
         sandbox::check_combinations(&mut keys, adapter, settings.mode(), settings.worker)?;
         Ok(settings)
     }
@@ -128,7 +134,10 @@ impl Settings {
 
     /// The argument lists with which the guest is started.
     pub fn command_lines(&self) -> Vec<&[String]> {
-        Vec::from_iter(Some(&self.args[..]).filter(|args| !args.is_empty()))
+        let own = Some(&self.args[..]).filter(|args| !args.is_empty());
+        let release = self.release.iter().map(|one| &one.args[..]);
+        let workers = self.workers.iter().map(|one| &one.args[..]);
+        own.into_iter().chain(release).chain(workers).collect()
     }
 
     fn check_content(&self, keys: &mut Reader) -> Result<(), Invalid> {
