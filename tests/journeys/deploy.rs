@@ -1,6 +1,6 @@
 //! `euston deploy` and `euston app`.
 
-use std::process::{Command, Output, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 
 use euston_tests::wait::until;
 use serde_json::Value;
@@ -13,8 +13,8 @@ use crate::harness::web::get_once;
 
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/default/deployments/hello";
 
-/// Runs `euston LINE`, in which `NAME.wasm` is an example guest.
-pub fn euston(cluster: &Cluster, line: &str) -> Output {
+/// Starts `euston LINE`, in which `NAME.wasm` is an example guest.
+pub fn spawn(cluster: &Cluster, line: &str) -> Child {
     let resolve = |word: &str| match word.ends_with(".wasm") {
         true => guest(word),
         false => word.to_owned(),
@@ -24,10 +24,15 @@ pub fn euston(cluster: &Cluster, line: &str) -> Output {
         .current_dir(&cluster.dir)
         .env("KUBECONFIG", cluster.kubeconfig())
         .env("XDG_CACHE_HOME", &cluster.dir)
+        .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn();
-    finish(child.unwrap(), line)
+    child.unwrap()
+}
+
+pub fn euston(cluster: &Cluster, line: &str) -> Output {
+    finish(spawn(cluster, line), line)
 }
 
 #[track_caller]

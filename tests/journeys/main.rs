@@ -6,6 +6,7 @@
 
 mod audit;
 mod backup;
+mod commands;
 mod database;
 mod deploy;
 mod dev;

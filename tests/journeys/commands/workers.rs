@@ -1,0 +1,68 @@
+//! `[[workers]]`
+
+use euston_tests::wait::until;
+use serde_json::Value;
+
+use super::{DEPLOYMENTS, SERVER, no_command_remains, with_input, write_project};
+use crate::deploy::{euston, stdout};
+use crate::harness::cluster::Cluster;
+use crate::harness::events::{get, until_object};
+use crate::harness::site::assert_fails;
+
+#[tokio::test]
+async fn a_worker_follows_the_releases_of_its_application() {
+    let cluster = Cluster::start(&[]);
+    let (client, path) = (cluster.client().await, format!("{DEPLOYMENTS}/shop-mail"));
+    let write = |workers: &str| {
+        write_project(
+            &cluster,
+            "wires.wasm",
+            &[SERVER, "secrets.KEY = 'shop'", workers],
+        )
+    };
+    let spec = async || get(&client, &path).await["spec"].take();
+    with_input(&cluster, "secret set KEY", b"one");
+    write("workers = [{ name = 'mail', command = 'deaf 81', replicas = 2 }]");
+    stdout(&cluster, "deploy hello.wasm --name shop-mail");
+    assert_fails(&euston(&cluster, "deploy"), "is not a worker of shop");
+    stdout(&cluster, "app delete shop-mail --yes");
+    stdout(&cluster, "deploy");
+    let status = stdout(&cluster, "app status");
+    assert!(status.contains("shop-mail   Ready    2/2"), "{status}");
+    let first = spec().await;
+    let container = &first["template"]["spec"]["containers"][0];
+    assert!(
+        container["ports"].is_null() && container["env"][0]["name"] == "PORT",
+        "{container}"
+    );
+
+    assert_fails(
+        &euston(&cluster, "deploy -e NAME=broken -- unknown"),
+        "exit code 1",
+    );
+    assert_eq!(spec().await, first);
+    write("workers = [{ name = 'mail', command = 'unknown' }]");
+    assert_fails(
+        &euston(&cluster, "deploy"),
+        "one of its workers does not: shop-mail failed",
+    );
+    until("the worker's output", || async {
+        let logs = stdout(&cluster, "app logs");
+        logs.contains("[shop-mail-").then_some(()).ok_or(logs)
+    })
+    .await;
+    write("");
+    assert!(stdout(&cluster, "deploy -o json").contains("removed the worker mail"));
+    no_command_remains(&client).await;
+    stdout(&cluster, "app rollback --to 1");
+    assert_eq!(spec().await, first);
+
+    stdout(&cluster, "app scale 0");
+    with_input(&cluster, "secret set KEY", b"two");
+    until_object(&client, &path, |now: &Value| {
+        now["spec"]["template"] != first["template"]
+    })
+    .await;
+    assert!(stdout(&cluster, "app delete --yes").contains("deployment/shop-mail"));
+    no_command_remains(&client).await;
+}
