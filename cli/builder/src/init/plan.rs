@@ -9,6 +9,7 @@ use super::service::Service;
 use crate::handler::{Build, Handler};
 use crate::languages;
 use crate::project::{FILE, workload_name};
+use crate::python::detect::needs_handler_mode;
 use crate::site::{self, Site};
 use crate::tree::{Tree, depth, extension};
 
@@ -56,6 +57,9 @@ impl Plan {
             warnings: Vec::new(),
         };
         if let Some(handler) = handler {
+            if extension(&handler.path) == "py" && needs_handler_mode(tree) {
+                plan.text += "\n[sandbox]\nmode = \"handler\"   # for spin-sdk\n";
+            }
             plan.kinds.push(handler.kind);
             plan.warnings.extend(handler.warnings.clone());
             plan.warnings.extend(service.warnings);

@@ -49,6 +49,20 @@ fn check_warnings(files: Files<'_>, starts: &[&str]) {
 }
 
 #[test]
+fn a_python_project_is_a_process_unless_it_lists_the_sdk_of_spin() {
+    for (list, mode) in [
+        ("fastapi", "process"),
+        ("fastapi\nspin_sdk==4.0", "handler"),
+    ] {
+        let plan = plan(&[("main.py", FASTAPI), ("requirements.txt", list)]).unwrap();
+        assert_eq!(
+            File::parse(&plan.text).unwrap().mode().unwrap().name(),
+            mode
+        );
+    }
+}
+
+#[test]
 fn the_entry_of_a_python_project_is_found() {
     let factory = (
         "shop/__init__.py",

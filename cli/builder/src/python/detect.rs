@@ -181,6 +181,12 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     })
 }
 
+/// Whether the project lists Spin's SDK, whose asynchronous calls process mode lacks.
+pub(crate) fn needs_handler_mode(tree: &Tree) -> bool {
+    let lists = ["requirements.txt", "pyproject.toml"].map(|name| (name, tree.text(name)));
+    packages(&lists).iter().any(|name| name == "spin-sdk")
+}
+
 /// The framework whose constructor a line calls.
 fn framework(line: &str) -> Option<&'static str> {
     let calls = |name: &str| {

@@ -1,6 +1,6 @@
 //! Python.
 
-mod detect;
+pub(crate) mod detect;
 
 use crate::language::{EmbeddedAdapter, Language, template};
 use crate::toolchain::{Missing, Probe, for_system};
