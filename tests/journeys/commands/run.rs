@@ -8,6 +8,7 @@ use crate::deploy::{euston, spawn, stdout};
 use crate::harness::cluster::{Cluster, finish};
 use crate::harness::events::{apply, get};
 use crate::harness::site::assert_fails;
+use crate::harness::web::get_once;
 
 #[tokio::test]
 async fn a_command_has_the_streams_and_the_exit_code_of_a_local_process() {
@@ -93,5 +94,32 @@ async fn no_command_escapes_a_network_policy_of_its_application() {
     assert!(
         !String::from_utf8_lossy(&output.stdout).contains("200 OK"),
         "{output:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_resident_guest_with_a_site_serves_and_runs_commands() {
+    let cluster = Cluster::start(&[]);
+    std::fs::create_dir(cluster.dir.join("public")).unwrap();
+    std::fs::write(cluster.dir.join("public/index.html"), "page").unwrap();
+    write_project(
+        &cluster,
+        "resident.wasm",
+        &["static.directory = 'public'\nsandbox.workers = 2\nrelease.command = 'migrate'"],
+    );
+    assert_fails(
+        &euston(&cluster, "deploy --sandbox-requests 2"),
+        "no effect in process mode",
+    );
+    assert_eq!(get_once(&stdout(&cluster, "deploy")).await.unwrap(), "page");
+    assert_eq!(
+        stdout(&cluster, "app logs")
+            .matches("listening on 80")
+            .count(),
+        2
+    );
+    assert_eq!(
+        stdout(&cluster, "app run -- seed all"),
+        r#"command ["seed", "all"]"#
     );
 }

@@ -66,3 +66,15 @@ async fn a_worker_follows_the_releases_of_its_application() {
     assert!(stdout(&cluster, "app delete --yes").contains("deployment/shop-mail"));
     no_command_remains(&client).await;
 }
+
+#[test]
+fn a_failed_start_shows_more_output_than_the_status_of_its_pod_has() {
+    let cluster = Cluster::start(&[]);
+    // The guest repeats its arguments in its error.
+    let args = format!(
+        r#"args = ["cat", "/missing", "first{}"]"#,
+        r"\n  a frame of a long stack trace".repeat(120)
+    );
+    write_project(&cluster, "toolbox.wasm", &["worker = true", &args]);
+    assert_fails(&euston(&cluster, "deploy"), "/missing first\n  a frame");
+}
