@@ -36,17 +36,15 @@ const PACKAGES: &[Limit] = &[
     ),
     (
         &[
-            "pg",
             "postgres",
             "mysql",
             "mysql2",
             "mongodb",
             "mongoose",
             "redis",
-            "ioredis",
             "nodemailer",
         ],
-        "it needs TCP sockets, which the engine lacks; use the replicated SQLite database, or a service with an HTTP API",
+        "TCP and TLS work, but this client is not tested, and may need a part of Node.js that is missing",
     ),
     (
         &["ws", "socket.io", "express-ws", "@hono/node-ws"],

@@ -78,7 +78,14 @@ impl Plan {
             }
         };
         super::gateway::check(args)?;
-        let is_resident = matches!(guest, Guest::Resident);
+        let is_resident = match guest {
+            Guest::Resident => true,
+            // A script that serves nothing need not import the server.
+            Guest::Command => {
+                process_mode::of(args).is_some() && args.project.iter().any(|one| one.file.worker)
+            }
+            _ => false,
+        };
         process_mode::check(args, is_resident)?;
         let mut seen = BTreeSet::new();
         let domains = args.domain.iter().filter(|host| seen.insert(*host));
