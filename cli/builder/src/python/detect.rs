@@ -76,7 +76,10 @@ const PACKAGES: &[Limit] = &[
         ],
         "this driver needs native code or threads; use the replicated SQLite database, and end the requirement with `; sys_platform != \"wasi\"`",
     ),
-    (&["aiohttp"], "it needs asyncio's sockets; use httpx"),
+    (
+        &["aiohttp"],
+        "it is not tested, and its wheels have native code; use httpx",
+    ),
     (&["celery", "rq", "dramatiq", "apscheduler"], USE_WORKERS),
     (
         &[
