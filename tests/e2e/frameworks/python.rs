@@ -1,6 +1,7 @@
 //! Python's template, a Flask application.
 
 mod nightly;
+mod process;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
@@ -22,7 +23,7 @@ const CHUNKED: &str = "-Htransfer-encoding:chunked";
 const DIGEST: &str = "1b977e9f84f1b26b6ed7f68b0498faee2385ea4125bd29adce4a7d9106ba3134";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_python_template_runs_and_its_top_level_gets_variables() {
+async fn the_python_template_runs_as_a_handler_and_its_top_level_gets_variables() {
     let Some(project) = Project::template("python") else {
         return;
     };
@@ -32,6 +33,9 @@ async fn the_python_template_runs_and_its_top_level_gets_variables() {
     let source = project.path.join("src/app.py");
     let text = fs::read_to_string(&source).unwrap();
     fs::write(source, text + "import routes\n").unwrap();
+    let settings = project.path.join("euston.toml");
+    let text = fs::read_to_string(&settings).unwrap();
+    fs::write(settings, text + "[sandbox]\nmode = 'handler'\n").unwrap();
     let million = million(&project);
     let (trusted, ca) = serve_https().await;
     let (untrusted, _) = serve_https().await;

@@ -56,6 +56,23 @@ async fn python_frameworks_and_libraries_run_unchanged() {
     ]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn python_frameworks_and_libraries_run_in_a_process() {
+    let Some(project) = Project::application("python") else {
+        return;
+    };
+    fs::write(project.path.join("ca.pem"), serve_https().await.1).unwrap();
+    let settings = project.path.join("euston.toml");
+    let text = fs::read_to_string(&settings).unwrap();
+    // Some blocking views call their own application.
+    fs::write(settings, text + "[sandbox]\nmode = 'process'\nworkers = 2").unwrap();
+    let cluster = Cluster::start(&[]);
+    let app = project.deploy(&cluster, &[]);
+    check_fastapi(&app, &million(&project));
+    check_concurrency(&app).await;
+    check_flask_and_django(&app);
+}
+
 #[rustfmt::skip]
 fn check_fastapi(app: &Deployed, million: &str) {
     app.check(&[

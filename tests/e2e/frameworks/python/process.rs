@@ -1,0 +1,46 @@
+//! Process mode, beside native gunicorn, uvicorn and CPython. The checks are in tests/frameworks/python/process.
+
+use std::fs;
+
+use crate::clients::fetched;
+use crate::cluster::{Cluster, binary};
+use crate::frameworks::{Project, succeed};
+use crate::templates::in_repository;
+
+const CHECKS: &str = "tests/frameworks/python/process";
+
+fn check(names: &[&str]) -> Option<(Project, Cluster)> {
+    let project = Project::template("python")?;
+    let python = fetched("frameworks/python/venv/bin/python", "fetch-tools.sh")?;
+    let kubectl = fetched("kubectl-1.37", "fetch-kubectl.sh")?;
+    let path = format!("{}:{}", kubectl.display(), std::env::var("PATH").unwrap());
+    // Nodes propagate traces only if they export them.
+    let tracing = [("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1")];
+    let cluster = Cluster::start_with_env(&[], &tracing);
+    for name in names {
+        let mut command = project.command(&python);
+        let script = in_repository(CHECKS).join("check.py");
+        command.arg("-B").args([script, binary()]).arg(name);
+        command.env("KUBECONFIG", cluster.kubeconfig());
+        succeed(command.env("PATH", &path));
+    }
+    Some((project, cluster))
+}
+
+#[test]
+fn a_python_pod_behaves_like_the_native_process() {
+    let Some((template, cluster)) = check(&["wsgi", "asgi", "programs", "interleaving"]) else {
+        return;
+    };
+    // With the same packages, the node has already compiled the program.
+    let requirements = in_repository(CHECKS).join("project/requirements.txt");
+    fs::copy(requirements, template.path.join("requirements.txt")).unwrap();
+    template.deploy(&cluster, &[]).check_template_routes();
+}
+
+mod nightly {
+    #[test]
+    fn python_runs_workers_migrations_and_interactive_commands() {
+        super::check(&["workers", "administration", "life"]);
+    }
+}
