@@ -2,6 +2,7 @@
 
 mod chain;
 mod go;
+mod node;
 mod python;
 mod server_code;
 mod settings;

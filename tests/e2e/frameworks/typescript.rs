@@ -106,6 +106,43 @@ async fn check_logs(project: &Project, cluster: &Cluster, name: &str, parts: &[&
     .await;
 }
 
+async fn check_streams_and_background_work(project: &Project, app: &Deployed) {
+    for path in ["POST /echo", "POST /fetch/echo"] {
+        check_echo(project, app, path, "-Hexpect:");
+    }
+    let endless = format!("{}/stream?count=100000", app.url);
+    let first_line = format!("curl -sN -m60 '{endless}' | head -n1");
+    let first_line = succeed(project.command("sh").args(["-c", &first_line]));
+    assert_eq!(first_line, "data: 0\n");
+    until_body(app, "/kv/stream", |body| body == "aborted").await;
+    until_body(app, "/kv/event", |body| body == "note.added Zoë").await;
+    until_body(app, "/sql/count/later", |body| body == "1").await;
+}
+
+async fn check_express(project: &Project, cluster: &Cluster, flags: &[&str]) {
+    // The names of the variables are the same, so this needs no new build.
+    let file = project.path.join("euston.toml");
+    let text = fs::read_to_string(&file).unwrap();
+    let text = text.replace("\"frameworks\"", "\"express\"");
+    let text = text.replace("\"fetch\"", "\"express\"");
+    fs::write(file, text.replace("note.added", "unused")).unwrap();
+    let app = project.deploy(cluster, flags);
+    assert!(!app.stderr.contains(" src/index.ts\n"));
+    for version in ["-Hx-express: 4", "-Hx-express: 5"] {
+        for (request, more, status, part) in EXPRESS {
+            app.check(&[(request, &[&[version], *more].concat(), *status, part)]);
+        }
+        check_echo(project, &app, "POST /echo", version);
+    }
+    let logged = [
+        "GET /redirect 302",
+        "Error: thrown in Express",
+        &place(project, "src/express.cjs", "thrown in Express"),
+        "Uncaught Error: rejected in Express",
+    ];
+    check_logs(project, cluster, "express", &logged).await;
+}
+
 #[tokio::test]
 async fn hono_express_and_common_packages_run_unchanged() {
     let Some(project) = Project::application("typescript") else {
@@ -122,16 +159,7 @@ async fn hono_express_and_common_packages_run_unchanged() {
     assert!(!project.path.join("package-lock.json").exists());
     app.check(FETCH);
     let sandbox = body(&app, "/sandbox");
-    for path in ["POST /echo", "POST /fetch/echo"] {
-        check_echo(&project, &app, path, "-Hexpect:");
-    }
-    let endless = format!("{}/stream?count=100000", app.url);
-    let first_line = format!("curl -sN -m60 '{endless}' | head -n1");
-    let first_line = succeed(project.command("sh").args(["-c", &first_line]));
-    assert_eq!(first_line, "data: 0\n");
-    until_body(&app, "/kv/stream", |body| body == "aborted").await;
-    until_body(&app, "/kv/event", |body| body == "note.added Zoë").await;
-    until_body(&app, "/sql/count/later", |body| body == "1").await;
+    check_streams_and_background_work(&project, &app).await;
     until_body(&app, "/served", |count| count == "3").await;
     succeed(project.command("node").args(["tokens.mjs", &app.url]));
     succeed(project.command("node").args(["public-keys.mjs", &app.url]));
@@ -149,33 +177,32 @@ async fn hono_express_and_common_packages_run_unchanged() {
         "INFO wit: imported",
     ];
     check_logs(&project, &cluster, "frameworks", &logged).await;
-
-    // The names of the variables are the same, so this needs no new build.
-    let file = project.path.join("euston.toml");
-    let text = fs::read_to_string(&file).unwrap();
-    let text = text.replace("\"frameworks\"", "\"express\"");
-    let text = text.replace("\"fetch\"", "\"express\"");
-    fs::write(file, text.replace("note.added", "unused")).unwrap();
-    let app = project.deploy(&cluster, &["--node-port", "31842"]);
-    assert!(!app.stderr.contains("compiling src/index.ts"));
-    for version in ["-Hx-express: 4", "-Hx-express: 5"] {
-        for (request, more, status, part) in EXPRESS {
-            app.check(&[(request, &[&[version], *more].concat(), *status, part)]);
-        }
-        check_echo(&project, &app, "POST /echo", version);
-    }
-    let logged = [
-        "GET /redirect 302",
-        "Error: thrown in Express",
-        &place(&project, "src/express.cjs", "thrown in Express"),
-        "Uncaught Error: rejected in Express",
-    ];
-    check_logs(&project, &cluster, "express", &logged).await;
+    check_express(&project, &cluster, &["--node-port", "31842"]).await;
 }
 
-/// This builds and compiles a further copy of the engine. The adapter's `check.sh` runs the template's unit test.
+/// Each of these builds and compiles a further copy of the engine. The adapter's `check.sh` runs the template's unit test.
 mod nightly {
-    use super::{Cluster, Project, succeed};
+    use super::*;
+
+    #[tokio::test]
+    async fn hono_express_and_common_packages_run_as_a_process() {
+        let Some(project) = Project::application("typescript") else {
+            return;
+        };
+        let file = project.path.join("euston.toml");
+        let text = fs::read_to_string(&file).unwrap();
+        fs::write(&file, text.replace("requests = 1000", "mode = 'process'")).unwrap();
+        let cluster = Cluster::start(&[]);
+        let app = project.deploy(&cluster, &[]);
+        // As in Node.js, nothing ends a request that is never answered.
+        for case in FETCH.iter().filter(|case| case.0 != "/never") {
+            app.check(&[*case]);
+        }
+        check_streams_and_background_work(&project, &app).await;
+        let logged = ["at total (src/prices.ts:2)", "A transaction was still open"];
+        check_logs(&project, &cluster, "frameworks", &logged).await;
+        check_express(&project, &cluster, &[]).await;
+    }
 
     #[test]
     fn the_template_is_tested_and_deployed() {
@@ -184,7 +211,7 @@ mod nightly {
         };
         let cluster = Cluster::start(&[]);
         let app = project.deploy(&cluster, &["--node-port", "31834"]);
-        assert!(!app.stderr.contains("the top level uses"), "{}", app.stderr);
+        assert!(!app.stderr.contains("evaluated"), "{}", app.stderr);
         app.check_template_routes();
         let report = succeed(project.command("npm").arg("test"));
         assert!(report.contains("pass 1"), "{report}");
