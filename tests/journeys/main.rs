@@ -18,6 +18,7 @@ mod life;
 mod migrations;
 mod process;
 mod reload;
+mod resident;
 mod servers;
 mod shop;
 mod sites;

@@ -9,12 +9,11 @@
 //! | `/length/N` | four bytes under that `Content-Length` |
 //! | `/spin`, `/trap`, `/exit`, `/flood` | none: it loops, panics, exits with 3, or ignores backpressure |
 //!
-//! With `GATE`, it listens once that file is not empty. As a command it prints its arguments; with `ask`, it reads a password.
+//! As a command it prints its arguments; with `ask`, it reads a password.
 
 use euston::process::server::{self, Flow, Request};
 use euston::process::{readiness, signals, terminal};
-use std::time::Duration;
-use std::{env, fs, io, thread};
+use std::{env, io};
 use wasip2::clocks::monotonic_clock;
 
 wit_bindgen::generate!({
@@ -30,11 +29,6 @@ wit_bindgen::generate!({
 
 fn main() -> io::Result<()> {
     let stopping = signals::stopping();
-    while let Ok(gate) = env::var("GATE")
-        && fs::read(gate)?.is_empty()
-    {
-        thread::sleep(Duration::from_millis(20));
-    }
     let Some(port) = server::listen() else {
         return command(&Vec::from_iter(env::args().skip(1)));
     };
