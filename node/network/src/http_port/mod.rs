@@ -1,5 +1,6 @@
 //! Passes requests to a guest that listens behind an HTTP port of a Service (`euston.dev/http-ports`).
 
+mod driver;
 mod first_calls;
 mod pool;
 
@@ -60,8 +61,8 @@ impl HttpPort {
             };
             let is_empty = body.is_end_stream();
             let (what, after) = ("the response of a pod", POD_RESPONSE_MAX);
-            let mut error = match timeout(after, lease.send(&head, body)).await {
-                Ok(Ok(response)) => return Ok(response.map(|body| lease.until_end_of(body))),
+            let mut error = match timeout(after, lease.send(relay, &head, body)).await {
+                Ok(Ok(response)) => return Ok(response.map(|body| lease.until_end_of(relay, body))),
                 Ok(Err(error)) => error,
                 Err(_) => return Err(Undelivered::Failed(SendError::Timeout { what, after })),
             };

@@ -1,5 +1,6 @@
 //! The node's connections to one listening socket. Clients share none, so that the server sees each one's address.
 
+use super::driver::Driver;
 use crate::body::{Body, empty, holding};
 use crate::message::{RESPONSE_HEAD_BYTES_MAX, nominate_te};
 use crate::relay::Relay;
@@ -27,7 +28,7 @@ const STREAMS_MAX: u32 = 100;
 pub(super) type Key = (IpAddr, bool);
 
 enum Sender {
-    Http1(http1::SendRequest<Body>),
+    Http1(http1::SendRequest<Body>, Driver),
     /// Each request holds a reference.
     Http2(Arc<http2::SendRequest<Body>>),
     /// It is back in the pool.
@@ -56,8 +57,7 @@ impl Connection {
             Sender::Http2(Arc::new(sender))
         } else {
             let (sender, connection) = http1::handshake(io).await?;
-            relay.spawn_beside_guests(drive(connection));
-            Sender::Http1(sender)
+            Sender::Http1(sender, Driver(Some(Box::pin(drive(connection)))))
         };
         Ok(Self {
             sender,
@@ -68,7 +68,7 @@ impl Connection {
 
     fn is_ready(&self) -> bool {
         let has_room = match &self.sender {
-            Sender::Http1(sender) => sender.is_ready(),
+            Sender::Http1(sender, _) => sender.is_ready(),
             Sender::Http2(sender) => {
                 sender.is_ready() && Arc::strong_count(sender) <= STREAMS_MAX as usize
             }
@@ -188,6 +188,7 @@ pub(super) struct Lease {
 impl Lease {
     pub(super) async fn send(
         &mut self,
+        relay: &Relay,
         head: &request::Parts,
         body: Body,
     ) -> Result<Response<Incoming>, TrySendError<Request<Body>>> {
@@ -196,9 +197,14 @@ impl Lease {
         *request.uri_mut() = head.uri.clone();
         *request.headers_mut() = head.headers.clone();
         match &mut self.connection.sender {
-            Sender::Http1(sender) => {
+            Sender::Http1(sender, driver) => {
+                if !request.body().is_end_stream() {
+                    driver.detach(relay);
+                }
                 nominate_te(request.headers_mut());
-                sender.try_send_request(origin_form(request)).await
+                driver
+                    .until(sender.try_send_request(origin_form(request)))
+                    .await
             }
             Sender::Http2(sender) => {
                 request.headers_mut().remove(header::HOST);
@@ -220,11 +226,17 @@ impl Lease {
         pipe.reads() == self.reads
     }
 
-    pub(super) fn until_end_of(mut self, body: Incoming) -> Body {
+    pub(super) fn until_end_of(mut self, relay: &Relay, body: Incoming) -> Body {
         self.has_response = true;
-        match body.is_end_stream() {
-            true => empty(),
-            false => holding(boxed(body), self),
+        let (body, is_complete) = match &mut self.connection.sender {
+            Sender::Http1(_, driver @ Driver(Some(_))) => driver.receive(relay, body),
+            _ if body.is_end_stream() => (empty(), true),
+            _ => (boxed(body), false),
+        };
+        if is_complete {
+            body
+        } else {
+            holding(body, self)
         }
     }
 }
@@ -238,7 +250,7 @@ impl Drop for Lease {
         let mut state = pool.0.lock();
         state.leases -= 1;
         // One whose response was abandoned never becomes ready.
-        if self.has_response && matches!(&sender, Sender::Http1(sender) if !sender.is_closed()) {
+        if self.has_response && matches!(&sender, Sender::Http1(sender, _) if !sender.is_closed()) {
             state.keep(self.key, self.connection.with(sender));
         }
     }
