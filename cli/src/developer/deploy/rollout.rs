@@ -192,7 +192,12 @@ pub(super) async fn run(
             warnings: std::mem::take(&mut warnings),
         })
     };
-    let limit = args.timeout() + plan.release_command.iter().map(|one| one.timeout).sum();
+    let limit = args.timeout()
+        + plan
+            .release_command
+            .iter()
+            .map(|one| one.timeout)
+            .sum::<std::time::Duration>();
     let result = tokio::time::timeout(limit, Box::pin(work)).await;
     let state = spinner.message();
     spinner.finish_and_clear();

@@ -49,7 +49,7 @@ async fn require(target: &Target, lack: &str, alternative: &str) -> anyhow::Resu
 }
 
 /// The version of one such member. Without the right to list nodes, only that of the server is known.
-async fn outdated(target: &Target) -> anyhow::Result<Option<String>> {
+pub(super) async fn outdated(target: &Target) -> anyhow::Result<Option<String>> {
     let nodes = target.list_optional("Node").await?;
     let server = target.client.apiserver_version().await?.git_version;
     let versions = nodes

@@ -181,7 +181,7 @@ impl Launcher {
             Some((taps, pipe)) => (taps, Arc::new(pipe) as Arc<dyn euston_sandbox::Output>),
             None => (
                 taps,
-                (self.recent_logs).record_pod(&pod.metadata, &desired.name, output),
+                (self.recent_logs).record_pod(&pod.metadata, &desired.name, output) as _,
             ),
         };
         let connections = Connections {

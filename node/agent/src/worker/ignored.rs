@@ -21,7 +21,7 @@ enum Program {
 
 impl Program {
     fn of(application: &Application) -> Self {
-        match (application.has_handlers(), application.is_process()) {
+        match (application.has_handlers(), application.is_resident()) {
             (true, true) => Self::Resident,
             (true, false) => Self::Handler,
             (false, _) => Self::Command,
