@@ -125,6 +125,8 @@ pub(super) fn reserve_ports(
                 .iter()
                 .find(|o| o.port == port.port && o.protocol == port.protocol)?
                 .node_port
+                // The client may have moved it to another port.
+                .filter(|old| numbers.iter().all(|(_, used)| used != old))
         };
         let shared = || {
             let mut same = numbers.iter().filter(|(number, _)| *number == port.port);
