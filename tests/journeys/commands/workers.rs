@@ -21,8 +21,8 @@ async fn a_worker_follows_the_releases_of_its_application() {
         )
     };
     let spec = async || get(&client, &path).await["spec"].take();
-    with_input(&cluster, "secret set KEY", b"one");
     write("workers = [{ name = 'mail', command = 'deaf 81', replicas = 2 }]");
+    with_input(&cluster, "secret set KEY", b"one");
     stdout(&cluster, "deploy hello.wasm --name shop-mail");
     assert_fails(&euston(&cluster, "deploy"), "is not a worker of shop");
     stdout(&cluster, "app delete shop-mail --yes");

@@ -20,12 +20,16 @@ struct Server {
 impl Server {
     async fn start(workers: usize, change: impl FnOnce(&mut ContainerSpec)) -> Self {
         let output = Arc::default();
-        let mut spec = spec(&example("resident").await.unwrap(), Entry::Http, &output);
+        let mut spec = spec(
+            &example("resident").await.expect("the guest"),
+            Entry::Http,
+            &output,
+        );
         change(&mut spec);
         let mut resident = ResidentSpec::default();
-        resident.workers = workers.try_into().unwrap();
+        resident.workers = workers.try_into().expect("a worker");
         let started = runtime().start_resident(vec![(spec, Extensions::default())], resident);
-        let container = started.unwrap();
+        let container = started.expect("it starts");
         assert!(container.listened(&[]).await);
         Self { container, output }
     }
@@ -36,7 +40,7 @@ impl Server {
     }
 
     async fn get(&self, path: &'static str) -> Result<String, HandleError> {
-        self.send(path).await.unwrap()
+        self.send(path).await.expect("no panic")
     }
 
     async fn hold(&self) -> JoinHandle<Result<String, HandleError>> {

@@ -288,12 +288,15 @@ mod tests {
     fn open_exchanges_are_bounded_and_counted_back() {
         let count = Arc::new(AtomicUsize::new(0));
         let mut open: Vec<Exchange> = (0..EXCHANGES_MAX)
-            .map(|_| Exchange::open(&count).expect("room"))
+            .map(|_| Exchange::open(&count, EXCHANGES_MAX).expect("room"))
             .collect();
-        assert!(Exchange::open(&count).is_none());
-        assert!(Exchange::open(&count).is_none(), "a refusal takes no room");
+        assert!(Exchange::open(&count, EXCHANGES_MAX).is_none());
+        assert!(
+            Exchange::open(&count, EXCHANGES_MAX).is_none(),
+            "a refusal takes no room"
+        );
         open.pop();
-        open.push(Exchange::open(&count).expect("room again"));
+        open.push(Exchange::open(&count, EXCHANGES_MAX).expect("room again"));
         drop(open);
         assert_eq!(count.load(Ordering::Relaxed), 0);
     }
@@ -371,7 +374,7 @@ mod tests {
             ),
         ] {
             let count = Arc::new(AtomicUsize::new(0));
-            let exchange = Exchange::open(&count).expect("room");
+            let exchange = Exchange::open(&count, EXCHANGES_MAX).expect("room");
             let body = empty().map_err(|_| Error::HttpProtocolError).boxed_unsync();
             let request = http::Request::get(format!("http://a{path}"))
                 .body(body)
