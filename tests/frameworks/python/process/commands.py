@@ -18,6 +18,7 @@ PROGRAMS = [
     "kept = open(1, 'w', closefd=False); kept.write('never closed')",
     "import threading; threading.Timer(0.1, print, ['late']).start(); t = threading.Timer(99, print); t.start(); t.cancel(); t.join()",
     "import threading, time; t = time.monotonic(); print(threading.Event().wait(0.2), time.monotonic() - t >= 0.2, time.process_time() >= 0)",
+    "import threading as t, time\nfor l in t.Lock(), t.RLock():\n with l: (w := t.Timer(0.1, lambda: print(l.acquire(), l.release()))).start(); time.sleep(0.4); print(1)\n w.join()",
     "import queue, threading; q = queue.Queue(); threading.Timer(0.1, q.put, [7]).start(); print(q.get())",
     "import concurrent.futures as f, threading; l = threading.local(); p = f.ThreadPoolExecutor(1, '', setattr, (l, 'a', 1)); print(p.submit(lambda: l.a).result(), vars(l))",
     "import asyncio as a\nasync def f(): l = a.get_running_loop(); print(await a.to_thread(lambda: a.run_coroutine_threadsafe(a.sleep(0.1, 3), l).result()))\na.run(f())",

@@ -34,7 +34,9 @@ const MODE_BUILTINS = {
   process: {
     ...Object.fromEntries(["async_hooks", "diagnostics_channel", "dns", "module", "net", "readline", "timers", "tls", "tty"].map((name) => [name, `require("./process/node/${name}.ts").default`])),
     ...Object.fromEntries(["dns", "readline", "timers"].map((name) => [`${name}/promises`, `require("node:${name}").promises`])),
-    os: `{ ...require("unenv/node/os").default, hostname: () => process.env.HOSTNAME ?? "localhost" }`,
+    os: `{ ...require("unenv/node/os").default, hostname: () => process.env.HOSTNAME ?? "localhost", availableParallelism: () => 1,
+      cpus: () => require("unenv/node/os").cpus().slice(0, 1), totalmem: () => Number(process.env.EUSTON_MEMORY_LIMIT),
+      freemem: () => Number(process.env.EUSTON_MEMORY_LIMIT) - process.memoryUsage().rss }`,
   },
 };
 

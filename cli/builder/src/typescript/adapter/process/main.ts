@@ -108,6 +108,7 @@ function start(): void {
   process.env = new Proxy(environment, { set: (target, name, value) => Reflect.set(target, name, String(value)) });
   process.argv.splice(1, 1, ...("id" in program ? [pathOf((loader.mainId = program.id))] : []), ...args);
   watchSignals();
+  if (!/^((Etc\/)?(UTC|GMT)0?)?$/.test(process.env.TZ ?? "")) console.warn("warning: TZ has no effect: local time is UTC");
 
   const runProgram = (): void => ("id" in program ? runFile(program.id) : runCode(program.code, program.prints));
   try {

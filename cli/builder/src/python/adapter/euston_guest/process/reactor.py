@@ -13,6 +13,8 @@ from .bindings import readiness, signals
 STOP, ACCEPT = 1, 0x2000_0000
 TOKENS_MAX = 256
 WAIT_SECONDS_MAX = 86_400.0
+# How long a timer is postponed for a critical section at most, and how often it checks for the end.
+POSTPONE_SECONDS_MAX, POSTPONE_STEP_SECONDS = 30.0, 0.05
 
 
 class Reactor:
@@ -21,6 +23,8 @@ class Reactor:
         # When each function is due.
         self.timers: dict[Callable[[], None], float] = {}
         self.is_in_timer = False
+        # Each tells whether the waiting code holds something that a timer may need. It could not release that until the timer returns.
+        self.critical_sections: list[Callable[[], bool]] = []
         self.may_accept = True
         self.is_serving = False
         self.is_stopping = False
@@ -46,7 +50,8 @@ class Reactor:
         if timeout is None or timeout > WAIT_SECONDS_MAX:
             timeout = WAIT_SECONDS_MAX
         if self.timers and not self.is_in_timer:
-            timeout = min(timeout, min(self.timers.values()) - monotonic())
+            left = min(self.timers.values()) - monotonic()
+            timeout = min(timeout, POSTPONE_STEP_SECONDS if self.postpones(-left) else left)
         events: list[tuple[int, int]] = []
         if poller:
             # libc starts no timer if it already has a result, and the next one would then end early.
@@ -85,7 +90,12 @@ class Reactor:
         if callable(handler := _signal.getsignal(signal.SIGTERM)):
             handler(int(signal.SIGTERM), sys._getframe())
 
+    def postpones(self, overdue: float) -> bool:
+        return 0 <= overdue < POSTPONE_SECONDS_MAX and any(is_open() for is_open in self.critical_sections)
+
     def run_timers(self) -> None:
+        if self.postpones(monotonic() - min(self.timers.values())):
+            return
         now, self.is_in_timer = monotonic(), True
         try:
             for timer in sorted((timer for timer, due in self.timers.items() if due <= now), key=self.timers.__getitem__):

@@ -19,6 +19,7 @@ from ..phase import require_sandbox, warn
 from .bindings import server
 from .exchange import CURRENT, Exchange
 from .inline import position, run_loop_until
+from .reactor import REACTOR
 
 T = TypeVar("T")
 
@@ -108,6 +109,9 @@ class Session(stores.Database):
         self.ended()
         # Its finalizer closes it, unless the garbage collector already has.
         del self.connection
+
+
+REACTOR.critical_sections.append(lambda: any(not one.is_read_only for one in Session.in_transaction))
 
 
 class Bucket(stores.Bucket):

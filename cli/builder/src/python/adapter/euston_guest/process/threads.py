@@ -5,6 +5,7 @@ import contextvars
 import math
 import sys
 import threading
+import weakref
 from time import monotonic
 from typing import Any
 
@@ -18,7 +19,7 @@ DEADLOCK_SECONDS = 20
 DEADLOCK = "this code waits for another thread, but Python on Euston has only one"
 
 
-class Lock:
+class BareLock:
     """CPython's own lock traps when it has to wait, and ignores a timeout."""
 
     __slots__ = ("__weakref__", "is_held")
@@ -35,6 +36,8 @@ class Lock:
     def wait(self, timeout: float) -> bool:
         phase.require_sandbox("waits for a lock")
         has_loop = position() is not None
+        if REACTOR.is_in_timer and timeout < 0 and self in MUTEXES:
+            raise RuntimeError(DEADLOCK)
         seconds = timeout if timeout >= 0 else DEADLOCK_SECONDS if has_loop or CURRENT.get() else math.inf
         if has_loop:
             run_loop_until(lambda: not self.is_held, seconds, CURRENT.get())
@@ -55,6 +58,30 @@ class Lock:
     __enter__, __exit__, _at_fork_reinit = acquire, release, __init__
 
 
+MUTEXES: "weakref.WeakSet[Any]" = weakref.WeakSet()
+
+
+class Lock(BareLock):
+    """Unlike the locks on which a Condition waits, it postpones timers while it is held."""
+
+    __slots__ = ()
+
+    def __init__(self) -> None:
+        super().__init__()
+        MUTEXES.add(self)
+
+
+def reentrant_lock() -> Any:
+    lock = _thread.RLock()
+    MUTEXES.add(lock)
+    return lock
+
+
+def holds_mutex() -> bool:
+    return any(lock.is_held if isinstance(lock, Lock) else lock._is_owned() for lock in MUTEXES)
+
+
+REACTOR.critical_sections.append(holds_mutex)
 get_own, set_own = object.__getattribute__, object.__setattr__
 
 
@@ -175,7 +202,7 @@ def finish_timers() -> None:
 
 
 def patch_threading(module: Any) -> None:
-    module.Lock = module._allocate_lock = Lock
+    module.Lock, module.RLock, module._allocate_lock = Lock, reentrant_lock, BareLock
     module.local, module.Timer, module.Thread.start = Local, Timer, refuse
     module.get_ident, module.current_thread = get_ident, current_thread
 
