@@ -77,6 +77,9 @@ class Cluster:
 @contextmanager
 def cluster(euston: Path, project: Path) -> Iterator[Cluster]:
     run([euston, "init"], project)
+    settings = project / "euston.toml"
+    if "adapter" in (text := settings.read_text()):
+        settings.write_text(f'sandbox.mode = "handler"\n{text}')
     data = project.with_suffix(".data")
     ports = [f"--api-port={free_port()}", f"--agent-port={free_port()}"]
     with started([euston, "dev", "--data-dir", data, *ports], project.parent) as pid:
