@@ -78,3 +78,28 @@ fn a_failed_start_shows_more_output_than_the_status_of_its_pod_has() {
     write_project(&cluster, "toolbox.wasm", &["worker = true", &args]);
     assert_fails(&euston(&cluster, "deploy"), "/missing first\n  a frame");
 }
+
+#[tokio::test]
+async fn a_rollback_applies_a_secret_that_changed_during_a_failed_release() {
+    let cluster = Cluster::start(&[]);
+    let client = cluster.client().await;
+    let workers = "workers = [{ name = 'mail', command = 'deaf 81' }]";
+    write_project(
+        &cluster,
+        "wires.wasm",
+        &[SERVER, "secrets.KEY = 'shop'", workers],
+    );
+    with_input(&cluster, "secret set KEY", b"one");
+    stdout(&cluster, "deploy");
+    assert_fails(&euston(&cluster, "deploy -- unknown"), "exit code 1");
+    with_input(&cluster, "secret set KEY", b"two");
+    let has_restarted = |now: &Value| now["spec"].to_string().contains("config-changed-at");
+    until_object(&client, &format!("{DEPLOYMENTS}/shop"), has_restarted).await;
+    stdout(&cluster, "app rollback");
+    for name in ["shop", "shop-mail"] {
+        assert!(
+            has_restarted(&get(&client, &format!("{DEPLOYMENTS}/{name}")).await),
+            "{name}"
+        );
+    }
+}

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use euston_api::labels::CONFIG_CHANGED_AT;
 use euston_api::labels::{DEPLOYMENT_REVISION, ROLLED_BACK};
 use euston_api::scaling::REPLICAS_AWAKE;
 use euston_gateway::annotations::BASIC_AUTH_SECRET;
@@ -39,7 +40,7 @@ pub(super) async fn run(session: &Session, args: &RollbackArgs) -> anyhow::Resul
     let (mut skipped, mut is_changed) = (Vec::new(), false);
     let mut active = all.iter().find(|release| release.state == State::Current);
     for release in candidates {
-        let (revision, template) = (release.revision, release.template());
+        let (revision, template) = (release.revision, &with_current_config(app, release));
         if let Some(missing) = bounded(missing(target, app, template)).await? {
             skipped.push(format!(
                 "revision {revision} needs {missing}, which no longer exists"
@@ -82,6 +83,16 @@ pub(super) async fn run(session: &Session, args: &RollbackArgs) -> anyhow::Resul
         _ => "; --to selects any revision that `euston app status` lists",
     };
     bail!("{} has no earlier working release{hint}", app.id())
+}
+
+/// The template of a release. Pods that outlived a failed rollout have missed every restart for a changed Secret since then.
+fn with_current_config(app: &App, release: &Release<'_>) -> Value {
+    let mut template = release.template().clone();
+    let changed_at = &app.template()["metadata"]["annotations"][CONFIG_CHANGED_AT];
+    if changed_at.is_string() && release.set["spec"]["replicas"] != 0 && app.kind != SPIN_APP {
+        template["metadata"]["annotations"][CONFIG_CHANGED_AT] = changed_at.clone();
+    }
+    template
 }
 
 async fn warn_of_authentication(target: &Target, app: &App) -> anyhow::Result<()> {
