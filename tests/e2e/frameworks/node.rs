@@ -39,8 +39,9 @@ fn a_pod_behaves_like_the_native_process() {
         "interleave.mjs",
         "network.mjs",
         "commands.mjs",
-        "memory.mjs",
         "rollout.mjs",
+        // Last, because it leaves responses open, for which `server.close` would wait.
+        "memory.mjs",
     ];
     let env = [("POSTGRES", access(&postgres)), ("REDIS", access(&redis))];
     drive(&drivers, &env);

@@ -34,7 +34,12 @@ export function request(url, init) {
 
 /** @param {string} url @param {RequestInit} [init] */
 export async function json(url, init) {
-  const response = await request(url, init);
+  let response = await request(url, init);
+  // Clients that leave add load, which a slow machine sheds.
+  for (let retries = 30; retries > 0 && response.status === 503 && response.headers.has("retry-after"); retries--) {
+    await Promise.all([response.text(), sleep(1000)]);
+    response = await request(url, init);
+  }
   assert.ok(response.ok, `${url}: ${response.status}`);
   return response.json();
 }

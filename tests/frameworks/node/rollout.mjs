@@ -1,4 +1,4 @@
-// Edits and deploys the project. It runs last, because it leaves a failed rollout.
+// Edits and deploys the project. It leaves a failed rollout.
 
 import assert from "node:assert/strict";
 import { readFileSync, statSync, writeFileSync } from "node:fs";

@@ -14,7 +14,7 @@ REQUESTS, CLIENTS = 3000, 24
 SEED = os.environ.get("EUSTON_SEED", "0")
 
 
-def send(port: int, peer: str, name: str) -> set[int]:
+def send(port: int, peer: str, name: str, retries: int = 30) -> set[int]:
     """Returns how many rows the request may have left."""
     rng = random.Random(f"client {name}")
     trace, path, query = f"{rng.getrandbits(128):032x}", "/interleave", {"name": name}
@@ -30,6 +30,10 @@ def send(port: int, peer: str, name: str) -> set[int]:
             time.sleep(rng.random() / 10)
             return {0, rows}
         response = connection.getresponse()
+        # Clients that leave add load, which a slow machine sheds.
+        if response.status == 503 and response.getheader("retry-after") and retries:
+            time.sleep(1)
+            return send(port, peer, name, retries - 1)
         assert response.status == 200, (path, query, response.status, response.read())
         seen = json.load(response)
     assert seen["names"][0] == "unset" and set(seen["names"][1:]) == {name}, (query, seen)
