@@ -127,7 +127,9 @@ async fn check_express(project: &Project, cluster: &Cluster, flags: &[&str]) {
     let text = text.replace("\"fetch\"", "\"express\"");
     fs::write(file, text.replace("note.added", "unused")).unwrap();
     let app = project.deploy(cluster, flags);
-    assert!(!app.stderr.contains(" src/index.ts\n"));
+    for build in ["compiling src/index.ts", "compiling the packages"] {
+        assert!(!app.stderr.contains(build), "{}", app.stderr);
+    }
     for version in ["-Hx-express: 4", "-Hx-express: 5"] {
         for (request, more, status, part) in EXPRESS {
             app.check(&[(request, &[&[version], *more].concat(), *status, part)]);
