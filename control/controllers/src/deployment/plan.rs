@@ -155,11 +155,6 @@ impl<'a> Planner<'a> {
             return false;
         }
         resize(new, surge.min(desired), deployment);
-        for rs in &mut self.old {
-            if startup::load(rs).is_some() {
-                rs.spec.replicas = Some(0);
-            }
-        }
         self.resize_old(desired, &fallback);
         self.revise(false);
         true
@@ -167,6 +162,12 @@ impl<'a> Planner<'a> {
 
     /// Gives the old ReplicaSets `total` pods; see [`check::old_sizes`].
     fn resize_old(&mut self, total: i32, stable: &str) {
+        // Pods that never started must not take the place of working ones.
+        for rs in &mut self.old {
+            if startup::load(rs).is_some() && check::name(rs) != stable {
+                rs.spec.replicas = Some(0);
+            }
+        }
         let sizes = check::old_sizes(total, &self.old, stable);
         for (rs, target) in self.old.iter_mut().zip(sizes) {
             if target > 0 || size(rs) > 0 {
