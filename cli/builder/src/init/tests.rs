@@ -266,10 +266,16 @@ fn what_cannot_work_is_named_with_its_place() {
     check_warnings(
         &[
             ("app.js", HONO),
-            ("package.json", r#"{"dependencies": {"pg": "8"}}"#),
+            (
+                "package.json",
+                r#"{"dependencies": {"pg": "8", "mysql2": "3"}}"#,
+            ),
             ("b/main.py", FASTAPI),
         ],
-        &["pg: it needs TCP", "b/main.py: a project has one handler"],
+        &[
+            "mysql2: TCP and TLS work",
+            "b/main.py: a project has one handler",
+        ],
     );
     check_warnings(
         &[("index.html", ""), ("a.php", "")],

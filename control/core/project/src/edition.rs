@@ -129,7 +129,7 @@ mod tests {
         };
         assert_eq!(defaults("edition = 2"), all);
         let explicit = "edition = 2\nrollout-check = false\nprotect-event-paths = false\n\
-                        gateway.https-only = false\nsandbox.requests = 1\nstores.bucket-scope = 'namespace'";
+                        gateway.https-only = false\nsandbox.mode = 'handler'\nsandbox.requests = 1\nstores.bucket-scope = 'namespace'";
         for keys in ["", "edition = 1", explicit] {
             assert_eq!(defaults(keys), Defaults::default(), "{keys}");
         }

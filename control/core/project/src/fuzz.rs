@@ -184,6 +184,8 @@ mod tests {
                 Some((at, key.to_owned()))
             }));
             let (at, key) = index.get(&keys);
+            // That is another key.
+            prop_assume!(format!("{key}{letter}") != "workers");
             lines[*at].insert_str(key.len(), &letter);
             let error = Settings::parse(&lines.join("\n")).unwrap_err();
             prop_assert_eq!(error.line, at + 1);

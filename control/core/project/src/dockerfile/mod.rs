@@ -53,6 +53,14 @@ pub struct Dockerfile {
     pub run_words: Vec<String>,
 }
 
+/// The parser rejects `ENTRYPOINT []`, which means the same as one empty word.
+fn fill_empty_entrypoint(line: &str) -> &str {
+    match String::from_iter(line.split_whitespace()).eq_ignore_ascii_case("entrypoint[]") {
+        true => r#"ENTRYPOINT [""]"#,
+        false => line,
+    }
+}
+
 impl Dockerfile {
     /// `entries` are the relative paths of the build context, whose root is the empty one.
     ///
@@ -60,6 +68,7 @@ impl Dockerfile {
     /// If it cannot be parsed, or the file is too large.
     pub fn parse(text: &str, entries: &BTreeMap<String, Entry>) -> Result<Self, Invalid> {
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let text = Vec::from_iter(text.split('\n').map(fill_empty_entrypoint)).join("\n");
         let parsed = parse_dockerfile::parse(&text).map_err(|error| Invalid {
             line: error.line().max(1),
             message: "it cannot be parsed".to_owned(),
