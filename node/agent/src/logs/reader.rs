@@ -81,13 +81,14 @@ async fn run(
     sender: &Sender,
 ) -> Result<(), Stop> {
     let (plan_dir, tail, follow) = (dir.to_owned(), query.tail_lines, query.follow);
+    // Checked before the files are opened, because the last write may create one.
+    let is_finished = || live.as_ref().is_none_or(|log| log.finished());
+    let mut finished = is_finished();
     let mut starts: VecDeque<Start> =
         blocking(move || plan_reading(&plan_dir, restart, tail, follow)).await?;
     // The file that is read, to see whether it has been rotated away.
     let mut last: Option<Start> = None;
     loop {
-        // Checked before reading, so that the next iteration finds anything written in between.
-        let finished = live.as_ref().is_none_or(|log| log.finished());
         let notified = live.as_ref().map(|log| log.notified());
         tokio::pin!(notified);
         if let Some(mut notified) = notified.as_mut().as_pin_mut() {
@@ -105,7 +106,9 @@ async fn run(
             () = sender.closed() => return Err(Stop::Done),
             () = async { match notified.as_mut().as_pin_mut() { Some(n) => n.await, None => std::future::pending().await } } => {}
             () = tokio::time::sleep(FOLLOW_LOOK) => {}
+            () = std::future::ready(()), if is_finished() => {}
         }
+        finished = is_finished();
         let (dir, position) = (dir.to_owned(), last.take());
         starts = blocking(move || continue_reading(&dir, restart, position)).await?;
     }
