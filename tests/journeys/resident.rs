@@ -49,16 +49,7 @@ async fn a_reload_fails_no_request_and_a_trap_is_a_counted_restart() {
         .await;
     let url = host.url(1, 30_001).await;
     let ask = async |path: &str| get_once(&format!("{url}{path}")).await;
-    assert!(ask("/trap").await.unwrap_err().starts_with("500"));
-    until_object(&server.client().await, PODS, |pods| {
-        let status = status(pods);
-        status["restartCount"] == 1
-            && status["lastState"]["terminated"]["exitCode"] == 134
-            && status["ready"] == true
-    })
-    .await;
-    assert_eq!(until("it responds", || ask("/count")).await, "1");
-
+    assert_eq!(ask("/count").await.unwrap(), "1");
     let until_replaced = tokio::time::timeout(Duration::from_secs(150), async {
         while ask("/count").await.unwrap() != "1" {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -66,4 +57,15 @@ async fn a_reload_fails_no_request_and_a_trap_is_a_counted_restart() {
     });
     let (reloaded, replaced) = tokio::join!(host.reload("s1"), until_replaced);
     assert_eq!((reloaded, replaced), (Ok(()), Ok(())));
+
+    let api = server.client().await;
+    let before = status(&get(&api, PODS).await)["restartCount"].as_u64();
+    assert!(ask("/trap").await.unwrap_err().starts_with("500"));
+    until_object(&api, PODS, |pods| {
+        let status = status(pods);
+        status["restartCount"].as_u64() > before
+            && status["lastState"]["terminated"]["exitCode"] == 134
+    })
+    .await;
+    assert_eq!(until("it responds", || ask("/count")).await, "1");
 }
