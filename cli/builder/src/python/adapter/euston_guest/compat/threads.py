@@ -10,18 +10,33 @@ from typing import Any
 from ..loop import BlockingLoop, call_inline, run_blocking
 
 
+def completed(function: Callable[..., Any], *args: Any) -> Future[Any]:
+    """Calls a function now, and returns its outcome as a future."""
+    future: Future[Any] = Future()
+    try:
+        future.set_result(function(*args))
+    except Exception as error:
+        future.set_exception(error)
+    return future
+
+
+def with_shared_context(function: Callable[[contextvars.Context], Any]) -> Any:
+    """Passes a copy of the current context, and adopts its values afterwards."""
+    context = contextvars.copy_context()
+    try:
+        return function(context)
+    finally:
+        for variable, value in context.items():
+            variable.set(value)
+
+
 def patch_asyncio(module: Any) -> None:
     module.new_event_loop = asyncio.events.new_event_loop = BlockingLoop
 
 
 def patch_thread_pool(module: Any) -> None:
     def submit(_self: Any, function: Callable[..., Any], /, *args: Any, **options: Any) -> Future[Any]:
-        future: Future[Any] = Future()
-        try:
-            future.set_result(call_inline(functools.partial(function, *args, **options)))
-        except Exception as error:
-            future.set_exception(error)
-        return future
+        return completed(call_inline, functools.partial(function, *args, **options))
 
     module.ThreadPoolExecutor.submit = submit
 
@@ -52,12 +67,7 @@ def patch_asgiref(module: Any) -> None:
         return call_inline(functools.partial(self.func, *args, **options))
 
     def call_async(self: Any, *args: Any, **options: Any) -> Any:
-        context = contextvars.copy_context()
-        try:
-            return run_blocking(self.awaitable(*args, **options), context)
-        finally:
-            for variable, value in context.items():
-                variable.set(value)
+        return with_shared_context(lambda context: run_blocking(self.awaitable(*args, **options), context))
 
     module.SyncToAsync.__call__, module.AsyncToSync.__call__ = call_sync, call_async
 

@@ -9,7 +9,7 @@ from concurrent.futures import Future
 from types import SimpleNamespace
 from typing import Any
 
-from ..compat.threads import patch_pool
+from ..compat.threads import completed, patch_pool, with_shared_context
 from .inline import LogicalThread, await_blocking, call_in_thread, fresh_context, run_as
 from .loop import Loop
 
@@ -26,12 +26,7 @@ def patch_thread_pool(module: Any) -> None:
             thread = LogicalThread()
             run_as(thread, pool._create_worker_context().initialize)
             pool._logical_thread = thread
-        future: Future[Any] = Future()
-        try:
-            future.set_result(run_as(pool._logical_thread, fresh_context().run, functools.partial(function, *args, **options)))
-        except Exception as error:
-            future.set_exception(error)
-        return future
+        return completed(run_as, pool._logical_thread, fresh_context().run, functools.partial(function, *args, **options))
 
     module.ThreadPoolExecutor.submit = submit
 
@@ -63,12 +58,7 @@ def patch_asgiref(module: Any) -> None:
         return await (call_in_thread(call) if context is None else call_in_thread(context.run, call))
 
     def call_async(self: Any, /, *args: Any, **options: Any) -> Any:
-        context = contextvars.copy_context()
-        try:
-            return await_blocking(lambda: self.awaitable(*args, **options), context)
-        finally:
-            for variable, value in context.items():
-                variable.set(value)
+        return with_shared_context(lambda context: await_blocking(lambda: self.awaitable(*args, **options), context))
 
     module.SyncToAsync.__call__, module.AsyncToSync.__call__ = call_sync, call_async
 
