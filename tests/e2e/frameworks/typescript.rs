@@ -119,7 +119,7 @@ async fn check_streams_and_background_work(project: &Project, app: &Deployed) {
     until_body(app, "/sql/count/later", |body| body == "1").await;
 }
 
-async fn check_express(project: &Project, cluster: &Cluster, flags: &[&str]) {
+async fn check_express(project: &Project, cluster: &Cluster, flags: &[&str]) -> Deployed {
     // The names of the variables are the same, so this needs no new build.
     let file = project.path.join("euston.toml");
     let text = fs::read_to_string(&file).unwrap();
@@ -143,6 +143,7 @@ async fn check_express(project: &Project, cluster: &Cluster, flags: &[&str]) {
         "Uncaught Error: rejected in Express",
     ];
     check_logs(project, cluster, "express", &logged).await;
+    app
 }
 
 #[tokio::test]
@@ -179,7 +180,9 @@ async fn hono_express_and_common_packages_run_unchanged() {
         "INFO wit: imported",
     ];
     check_logs(&project, &cluster, "frameworks", &logged).await;
-    check_express(&project, &cluster, &["--node-port", "31842"]).await;
+    let express = check_express(&project, &cluster, &["--node-port", "31842"]).await;
+    let refusal = "option ca is not supported";
+    express.check(&[("/own-ca", &["-Hx-express: 5"], 200, refusal)]);
 }
 
 /// Each of these builds and compiles a further copy of the engine. The adapter's `check.sh` runs the template's unit test.

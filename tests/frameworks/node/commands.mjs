@@ -12,6 +12,7 @@ describe("commands", { concurrency: 4 }, () => {
     ...["order", "exit", "throws", "rejects", "listens", "lines", "question", "input", "heap"].map((name) => [["node", "scripts/life.cjs", name]]),
     [["scripts/modules/main.js"], ["node", "scripts/modules/main.js"]],
     [["node", "scripts/unsettled"]],
+    [["node", "scripts/builtins.cjs"]],
     [["node", "-p", "[require('semver').valid('v1.2.3'), process.argv.slice(1), process.env.GREETING]", "a"]],
     [["semver", "-i", "major", "1.2.3"], ["node_modules/.bin/semver", "-i", "major", "1.2.3"]],
     [["npm", "run", "greet", "--", "--second"], ["npm", "--silent", "run", "greet", "--", "--second"]],
@@ -25,6 +26,16 @@ describe("commands", { concurrency: 4 }, () => {
   test("a terminal", async () => {
     const { stdout } = await run("script", ["-qec", `'${binary}' app run -- scripts/life.cjs arguments`, "/dev/null"]);
     assert.match(stdout, /true true true 1\.3\.0/);
+  });
+
+  test("a later worker is not the primary, and has its own process ID", async () => {
+    assert.equal((await inPod(["env", "EUSTON_WORKER_INDEX=2", "node", "-p", "[require('cluster').isPrimary, process.pid]"])).stdout, "[ false, 3 ]\n");
+  });
+
+  test("a missing function throws its name", async () => {
+    const names = "child_process.spawn cluster.fork dgram.createSocket domain.create fs.chmodSync fs.watch http2.connect os.loadavg v8.serialize vm.createContext worker_threads.Worker".split(" ");
+    const code = "for (const name of process.argv.slice(1)) try { new (require(name.split('.')[0])[name.split('.')[1]])() } catch (error) { console.log(error.code, error.message.split(' ')[0]) }";
+    assert.equal((await inPod(["node", "-e", code, ...names])).stdout, names.map((name) => `ENOTSUP ${name}\n`).join(""));
   });
 
   test("an unknown command", async () => {

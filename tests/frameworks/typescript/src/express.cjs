@@ -1,6 +1,7 @@
 const crypto = require("node:crypto");
 const fs = require("fs");
 const http = require("http");
+const https = require("https");
 const path = require("path");
 const compression = require("compression");
 const cookieParser = require("cookie-parser");
@@ -35,6 +36,7 @@ function create(express) {
   app.get("/jwt", (req, res) => res.json(jwt.verify(jwt.sign({ sub: "a" }, "secret"), "secret").sub));
   app.get("/hash", (req, res) => res.send(crypto.createHmac("sha256", "key").update("The quick brown fox jumps over the lazy dog").digest("hex")));
   app.get("/client", (req, res, next) => http.get("http://frameworks/", (response) => response.pipe(res)).on("error", next));
+  app.get("/own-ca", (req, res) => https.get("https://frameworks/", { agent: new https.Agent({ ca: "other" }) }).on("error", (error) => res.send(error.message)));
   app.get("/throws", () => {
     throw new Error("thrown in Express");
   });

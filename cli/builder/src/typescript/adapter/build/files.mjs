@@ -30,6 +30,12 @@ export function projectFiles(directory = ".") {
   });
 }
 
+/** The build output around an entry in a hidden directory, such as .output or .next/standalone. @param {string} entry */
+export function generatedFiles(entry) {
+  const root = /^\.next\/standalone(?=\/)|^\.[^./][^/]*(?=\/)/.exec(entry)?.[0];
+  return root ? [root, join(root, ".next")].filter(existsSync).flatMap((directory) => projectFiles(directory)) : [];
+}
+
 /** Returns the file's size. @param {string} path @param {string} target */
 function copy(path, target) {
   const { size, mtime } = statSync(path);

@@ -70,7 +70,7 @@ export function installToolchain() {
   return directory;
 }
 
-/** @returns {{ dependencies?: Record<string, string>, devDependencies?: Record<string, string> }} */
+/** @returns {{ packageManager?: string, dependencies?: Record<string, string>, devDependencies?: Record<string, string> }} */
 export function readManifest() {
   try {
     return JSON.parse(readIfPresent("package.json").replace(/^\uFEFF/, "") || "{}");
@@ -93,6 +93,12 @@ function networkOptions() {
   return ["--prefer-offline", "--fetch-retries=0", `--fetch-timeout=${process.env.npm_config_fetch_timeout || 20_000}`];
 }
 
+/** The release that the project names, or one that reads its lock file. */
+function pnpmVersion() {
+  const named = /^pnpm@\d+\.\d+\.\d+/.exec(readManifest().packageManager ?? "")?.[0];
+  return named ?? (/^lockfileVersion: '6/.test(readIfPresent("pnpm-lock.yaml")) ? "pnpm@8.15.9" : "pnpm@10.18.3");
+}
+
 /** Installs if package.json or the lock file has changed, or a package is missing. Changes neither file. */
 export function installPackages() {
   const { dependencies, devDependencies } = readManifest();
@@ -106,9 +112,19 @@ export function installPackages() {
   const other = existsSync("package-lock.json") ? undefined : Object.entries(OTHER_MANAGERS).find(([lock]) => existsSync(lock));
   if (other && spawnSync(other[1], ["--version"], { stdio: "ignore", timeout: 60_000 }).status === 0) {
     run([other[1], "install", "--frozen-lockfile"], "the project's packages");
+  } else if (other?.[1] === "pnpm" && (!isComplete || existsSync(stamp))) {
+    run(["npx", "--yes", ...NPM_OPTIONS, ...networkOptions(), pnpmVersion(), "install", "--frozen-lockfile", "--prod=false", "--ignore-scripts", "--config.confirmModulesPurge=false"], "the packages of pnpm-lock.yaml");
   } else if (!other || !isComplete || existsSync(stamp)) {
-    if (other) say(`warning: ${other[1]} is not installed, so the packages may have other versions than ${other[0]} lists`);
-    run([...NPM_INSTALL, ...networkOptions()], "the project's packages");
+    // npm follows the lock file of Yarn 1, but also rewrites it.
+    const yarnLock = readIfPresent("yarn.lock");
+    if (other && !yarnLock.includes("# yarn lockfile v1")) say(`warning: ${other[1]} is not installed, so the packages may have other versions than ${other[0]} lists`);
+    // Yarn and npm 6 do not install peer dependencies, so their locks may have conflicting ones.
+    const hasLegacyLock = other?.[1] === "yarn" || /"lockfileVersion": 1\b/.test(readIfPresent("package-lock.json"));
+    try {
+      run([...NPM_INSTALL, ...(hasLegacyLock ? ["--legacy-peer-deps"] : []), ...networkOptions()], "the project's packages");
+    } finally {
+      if (readIfPresent("yarn.lock") !== yarnLock) writeFileSync("yarn.lock", yarnLock);
+    }
   }
   mkdirSync(".euston", { recursive: true });
   writeFileSync(stamp, inputs);

@@ -7,10 +7,12 @@ import { ADAPTER, readIfPresent } from "./install.mjs";
 
 /** @typedef {"handler" | "process"} Mode */
 
+/** Importing one of these works, but each of its functions throws. */
+export const MISSING_MODULES = ["child_process", "dgram", "domain", "http2", "inspector", "inspector/promises", "repl", "trace_events", "wasi"];
+
 /** The CommonJS exports of a module. Those that are not listed come from unenv. @type {Record<string, string>} */
 const BUILTINS = {
   ...Object.fromEntries(["buffer", "crypto", "fs", "process", "stream", "util", "zlib"].map((name) => [name, `require("./node/${name}.ts").default`])),
-  cluster: `{ ...require("unenv/node/cluster").default, isPrimary: false, isMaster: false, isWorker: true }`,
   console: "console",
   events: `require("events/events.js")`,
   "fs/promises": `require("node:fs").promises`,
@@ -28,29 +30,48 @@ const BUILTINS = {
 const MODE_BUILTINS = {
   handler: {
     async_hooks: `require("./handler/node/async_hooks.ts").default`,
+    cluster: `{ ...require("unenv/node/cluster").default, isPrimary: false, isMaster: false, isWorker: true }`,
     module: `{ builtinModules: ${JSON.stringify(builtinModules)}, createRequire: () => globalThis.require }`,
     "timers/promises": `{ setTimeout: (delay, value) => new Promise((done) => setTimeout(done, delay, value)), setImmediate: (value) => new Promise((done) => setImmediate(done, value)) }`,
   },
   process: {
-    ...Object.fromEntries(["async_hooks", "diagnostics_channel", "dns", "module", "net", "readline", "timers", "tls", "tty"].map((name) => [name, `require("./process/node/${name}.ts").default`])),
+    ...Object.fromEntries("async_hooks cluster dns events module net os perf_hooks readline sqlite timers tls tty util v8 vm worker_threads".split(" ").map((name) => [name, `require("./process/node/${name}.ts").default`])),
     ...Object.fromEntries(["dns", "readline", "timers"].map((name) => [`${name}/promises`, `require("node:${name}").promises`])),
-    os: `{ ...require("unenv/node/os").default, hostname: () => process.env.HOSTNAME ?? "localhost", availableParallelism: () => 1,
-      cpus: () => require("unenv/node/os").cpus().slice(0, 1), totalmem: () => Number(process.env.EUSTON_MEMORY_LIMIT),
-      freemem: () => Number(process.env.EUSTON_MEMORY_LIMIT) - process.memoryUsage().rss }`,
+    ...Object.fromEntries(MISSING_MODULES.map((name) => [name, `require("./node/missing.ts").constantsOf("${name}", require("unenv/node/${name}").default)`])),
+    inspector: `{ ...require("./node/missing.ts").missingMembers("inspector", "open close waitForDebugger Session"), url() {} }`,
+    assert: `require("#std/assert/index.js").default`,
+    "assert/strict": `require("node:assert").strict`,
+    diagnostics_channel: `{ ...require("#std/diagnostics-channel.js").default }`,
+    path: `require("#std/path.js").createPath({ initialCwd: () => process.cwd(), getEnvironment: () => [] })`,
+    "path/win32": `require("node:path").win32`,
+    stream: `require("#std/stream/index.js").default`,
+    "stream/consumers": `{ ...require("#std/stream/consumers.js") }`,
+    sys: `require("node:util")`,
+    url: `{ ...require("unenv/node/url").default, URLSearchParams }`,
+    "util/types": `require("node:util").types`,
   },
 };
 
 /** Replaces the package of this name. */
 export const ABORT_CONTROLLER = "module.exports = Object.assign(AbortController, { AbortController, AbortSignal });";
 
+/** The exports of the packages that a process gets from the adapter. @type {Record<string, string>} */
+export const PROCESS_PACKAGES = {
+  "better-sqlite3": `require("./process/sqlite/better-sqlite3.ts").default`,
+  // The build has already done their work.
+  ...Object.fromEntries(["ts-node/register", "ts-node/register/transpile-only", "tsx/cjs", "tsconfig-paths/register", "source-map-support/register"].map((name) => [name, "{}"])),
+};
+
 const DATABASE = 'use the replicated database: import { db } from "euston"';
 const NEEDS_SOCKETS = /^(pg|postgres|mysql2?|mariadb|mssql|mongodb|mongoose|redis|ioredis|amqplib|kafkajs)$/;
+export const NEEDS_WEBSOCKETS = /^(ws|socket\.io|@hono\/node-ws)$/;
 /** Completes a sentence about the package. @type {[RegExp, string][]} */
 const UNSUPPORTED = [
-  [/^(better-sqlite3|sqlite3|node:sqlite|bun:sqlite)$/, `is native code; ${DATABASE}`],
+  [/^(better-sqlite3|node:sqlite)$/, 'needs mode = "process" under [sandbox] in euston.toml'],
+  [/^(sqlite3|bun:sqlite)$/, "is native code; use better-sqlite3 or node:sqlite"],
   [/^(bcrypt|argon2)$/, "is native code; bcryptjs works without it, but slowly"],
   [/^@prisma\/client$/, `needs a native or WebAssembly engine; ${DATABASE}`],
-  [/^(ws|socket\.io|@hono\/node-ws)$/, "needs WebSockets, which a sandbox cannot accept; use server-sent events"],
+  [NEEDS_WEBSOCKETS, "needs WebSockets, which a sandbox cannot accept; use server-sent events"],
   [/^(bun|cloudflare)(:|$)/, "belongs to another runtime"],
 ];
 const NATIVE_LOADERS = ["bindings", "node-gyp-build", "node-addon-api", "prebuild-install", "@mapbox/node-pre-gyp", "detect-libc"];
@@ -61,7 +82,7 @@ export const VIEW_ENGINES = ["ejs", "pug", "jade", "hbs", "hjs", "twig"];
 /** The source that replaces a module of Node.js, if the specifier names one. @param {string} specifier @param {Mode} mode */
 export function builtinSource(specifier, mode) {
   const name = specifier.replace(/^node:/, "").replace(/^process\/$/, "process");
-  if (!builtinModules.includes(name) || name.startsWith("_")) return undefined;
+  if (!(builtinModules.includes(name) || (specifier === "node:sqlite" && mode === "process")) || name.startsWith("_")) return undefined;
   return { name, source: `module.exports = ${MODE_BUILTINS[mode][name] ?? BUILTINS[name] ?? `require("unenv/node/${name}").default`};` };
 }
 

@@ -36,5 +36,5 @@ export function hasUnicodeProperties({ regex }) {
 /** @param {{ pattern: string, flags: string }} regex @param {typeof import("regexpu-core").default} rewritePattern */
 export function expandProperties({ pattern, flags }, rewritePattern) {
   const expanded = rewritePattern(pattern, flags, { unicodePropertyEscapes: "transform", unicodeSetsFlag: "transform", onNewFlags: (changed) => (flags = changed) });
-  return `/${expanded}/${flags}`;
+  return String(new RegExp(expanded, flags));
 }

@@ -10,7 +10,7 @@ interface Codecs {
 const buffer = upstream as unknown as typeof import("node:buffer");
 export const Buffer = buffer.Buffer;
 const { from, byteLength, isEncoding } = Buffer;
-const { indexOf, toString, write } = Buffer.prototype as Buffer;
+const { copy, equals, indexOf, toString, write } = Buffer.prototype as Buffer;
 const find = Uint8Array.prototype.indexOf;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -24,9 +24,33 @@ function decodable<T>(encoding: T): T | "base64" {
   return encoding === "base64url" ? "base64" : encoding;
 }
 
+/** unenv's methods refuse other views of bytes. */
+function asBuffer(bytes: Uint8Array): Uint8Array {
+  return bytes instanceof Uint8Array && !(bytes instanceof Buffer) ? Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length) : bytes;
+}
+
+/** Nothing unless the text is well formed. Node.js accepts more. */
+function decodeStrictly(text: string, encoding: unknown): Uint8Array | undefined {
+  const codecs = Uint8Array as unknown as { fromHex(text: string): Uint8Array; fromBase64(text: string, options: object): Uint8Array };
+  try {
+    return encoding === "hex" ? codecs.fromHex(text) : decodable(encoding) === "base64" ? codecs.fromBase64(text, { alphabet: encoding }) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function isValidUtf8(bytes: Uint8Array): boolean {
+  try {
+    return new TextDecoder("utf-8", { fatal: true }).decode(bytes), true;
+  } catch {
+    return false;
+  }
+}
+
 Object.assign(Buffer, {
   from(value: unknown, encoding?: unknown, length?: number): Buffer {
-    if (typeof value === "string" && isUtf8(encoding)) return Object.setPrototypeOf(encoder.encode(value), Buffer.prototype) as Buffer;
+    const bytes = typeof value === "string" ? (isUtf8(encoding) ? encoder.encode(value) : decodeStrictly(value, encoding)) : value instanceof Uint8Array && new Uint8Array(value);
+    if (bytes) return Object.setPrototypeOf(bytes, Buffer.prototype) as Buffer;
     return Reflect.apply(from, Buffer, [value, decodable(encoding), length]) as Buffer;
   },
   byteLength: (value: string, encoding?: BufferEncoding): number =>
@@ -55,7 +79,20 @@ Object.assign(Buffer.prototype as Buffer, {
     return -1;
   },
   write(this: Buffer, text: string, ...rest: unknown[]): number {
-    return Reflect.apply(write, this, [text, ...rest.map(decodable)]) as number;
+    const offset = typeof rest[0] === "number" ? rest[0] : 0;
+    if (typeof text !== "string" || !rest.every(isUtf8) || !(offset >= 0 && offset <= this.length)) return Reflect.apply(write, this, [text, ...rest.map(decodable)]) as number;
+    const bytes = encoder.encode(text);
+    let size = Math.min(bytes.length, this.length - offset, typeof rest[1] === "number" ? Math.max(rest[1], 0) : Infinity);
+    // No part of a character is written.
+    while (bytes[size] >> 6 === 2) size--;
+    this.set(size < bytes.length ? bytes.subarray(0, size) : bytes, offset);
+    return size;
+  },
+  copy(this: Buffer, target: Uint8Array, offset?: number, start?: number, end?: number): number {
+    return copy.call(this, asBuffer(target), offset, start, end);
+  },
+  equals(this: Buffer, other: Uint8Array): boolean {
+    return equals.call(this, asBuffer(other));
   },
 });
 
@@ -64,6 +101,9 @@ for (const encoding of ["ascii", "base64", "hex", "latin1", "ucs2", "utf8"] as c
   Buffer.prototype[`${encoding}Slice`] = function (this: Buffer, start?: number, end?: number): string {
     return this.toString(encoding, start, end);
   };
+  Buffer.prototype[`${encoding}Write`] = function (this: Buffer, text: string, offset = 0, length = this.length - offset): number {
+    return this.write(text, offset, length, encoding);
+  };
 }
 
-export default { ...buffer, File, constants: { MAX_LENGTH: buffer.kMaxLength, MAX_STRING_LENGTH: 2 ** 29 } };
+export default { ...buffer, File, isUtf8: isValidUtf8, isAscii: (bytes: Uint8Array) => new Uint8Array(bytes).every((byte) => byte < 128), constants: { MAX_LENGTH: buffer.kMaxLength, MAX_STRING_LENGTH: 2 ** 29 } };

@@ -40,11 +40,16 @@ class ClientRequest extends OutgoingMessage {
     this.#options = { ...options, agent: options.agent ?? (globalAgent as Agent) };
     this.method = (options.method ?? "GET").toUpperCase();
     for (const [name, value] of Object.entries(options.headers ?? {})) this.setHeader(name, value as string);
-    if (options.auth) this.setHeader("authorization", `Basic ${Buffer.from(options.auth).toString("base64")}`);
+    const { username, password } = new URL(given ?? this.#url);
+    const auth = options.auth ?? ((username || password) && decodeURIComponent(`${username}:${password}`));
+    Object.assign(this, { protocol: this.#url.protocol, host: this.#url.hostname, path: this.#url.pathname + this.#url.search });
+    if (auth && !this.hasHeader("authorization")) this.setHeader("authorization", `Basic ${Buffer.from(auth).toString("base64")}`);
     if (options.timeout) this.setTimeout(options.timeout);
     options.signal?.addEventListener("abort", () => this.destroy(options.signal?.reason as Error));
     if (callback) this.once("response", callback as () => void);
     process.nextTick(() => this.emit("socket", this.socket));
+    // The head is sent with the body, so a client must not wait for the server's permission.
+    if (this.hasHeader("expect")) process.nextTick(() => this.emit("continue"));
   }
 
   override _write(chunk: Uint8Array, _: string, done: Done): void {

@@ -39,6 +39,8 @@ export default {
   stripVTControlCharacters,
   promisify: Object.assign(promisify, { custom }),
   callbackify,
+  // Packages use it if it exists.
+  getCallSites: undefined,
   inherits,
   _extend: Object.assign,
   debuglog: () => Object.assign(() => {}, { enabled: false }),

@@ -2,7 +2,7 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import type { Descriptor } from "wasi:filesystem/types@0.2.12";
-import { at } from "../node/fs.ts";
+import { at } from "../node/fs/mounts.ts";
 import { type Description, type Factory, libraries, lineTables, NO_IMPORTS, type Target } from "./positions.ts";
 
 /** What commands and computed imports can refer to. */
@@ -10,6 +10,7 @@ export interface Names {
   packages: Record<string, Target>;
   bins: Record<string, string>;
   scripts: Record<string, string>;
+  packageVariables: Record<string, string>;
   /** Whether the project has code that starts a server, for an application with either method. */
   startsServer: { fetch: boolean; listen: boolean };
 }
@@ -74,7 +75,7 @@ export function names(): Names {
 
 /** The container may have mounted or written it, so it takes precedence over the build's copy. */
 function isJsonFile(id: string): boolean {
-  return id.endsWith(".json") && !isPackage(id) && existsSync(pathOf(id));
+  return id.endsWith(".json") && !(isPackage(id) && (libraries.has(id) || id in packages.index.modules)) && existsSync(pathOf(id));
 }
 
 export function describe(id: string): Description | undefined {
@@ -93,16 +94,19 @@ export function factoryOf(id: string): Factory {
   return typeof code === "string" ? (evaluateScript(code, id) as Factory) : code;
 }
 
-/** As `imagePath` of build/sources.mjs. */
 export function pathOf(id: string): string {
-  if (id.startsWith("/")) return id;
-  return isPackage(id) ? `/packages/${id.replace(/^.*?node_modules\//, "").replaceAll("node_modules/", "")}` : `/app/${id}`.replace(/^\/app(\/\.\.)+/, "");
+  return id.startsWith("/") ? id : `/app/${id}`.replace(/^\/app(\/\.\.)+/, "");
 }
 
 /** The module at an absolute, normalised path, which may lack its extension. */
 export function findByPath(path: string): string | undefined {
   const paths = [...SUFFIXES.map((suffix) => path + suffix), path.replace(/\.([cm]?)js$/, ".$1ts")];
-  const ids = paths.map((one) => one.replace(/^\/(app|packages)\//, (_, root) => (root === "app" ? "" : "node_modules/")));
-  if (!path.startsWith("/packages/")) return ids.find(describe);
-  return ids.find(describe) ?? [...libraries.keys(), ...Object.keys(packages.index.modules)].find((id) => paths.includes(pathOf(id)));
+  if (`${path}/`.startsWith("/app/")) return paths.map((one) => one.replace(/^\/app\//, "")).find(describe);
+  // A workspace has modules above the project.
+  return paths.find(describe) ?? [...libraries.keys(), ...Object.keys(project.index.modules), ...Object.keys(packages.index.modules)].find((id) => id.startsWith("../") && paths.includes(pathOf(id)));
+}
+
+/** A file of a package, in the nearest node_modules that has it. */
+export function findInPackages(directory: string, specifier: string): string | undefined {
+  return findByPath(`${directory}/node_modules/${specifier}`) ?? (directory ? findInPackages(directory.slice(0, directory.lastIndexOf("/")), specifier) : undefined);
 }

@@ -6,6 +6,9 @@ export interface Project {
   scripts: Record<string, string | undefined>;
   /** The ID of the module at a path. */
   find(path: string): string | undefined;
+  warn?(text: string): void;
+  /** The name and version in package.json, as npm passes them to a script. */
+  packageVariables?: Record<string, string>;
 }
 
 export interface Command {
@@ -20,7 +23,9 @@ export class CommandError extends Error {}
 
 const RUNNERS = ["node", "tsx", "ts-node"];
 /** What these options turn on always holds. */
-const IMPLIED_OPTIONS = ["--enable-source-maps", "--experimental-strip-types", "--experimental-transform-types", "--transpile-only"];
+const IMPLIED_OPTIONS = ["--enable-source-maps", "--experimental-strip-types", "--experimental-transform-types", "--transpile-only", "--experimental-sqlite", "--experimental-modules", "--experimental-json-modules", "--experimental-specifier-resolution"];
+const NO_ENV_FILE = "the deployment sets the variables";
+const REPLACED_OPTIONS: Record<string, string> = { "--env-file": NO_ENV_FILE, "--env-file-if-exists": NO_ENV_FILE, "--max-old-space-size": "the container's memory limit applies" };
 const SCRIPT_DEPTH_MAX = 8;
 
 /** Splits a script of package.json as a shell does. Nothing if it needs more of a shell than quotes. */
@@ -36,6 +41,10 @@ export function splitWords(script: string): string[] | undefined {
   return words;
 }
 
+function withVariables(variables: Record<string, string>, command: Command): Command {
+  return { ...command, variables: [...Object.entries(variables), ...command.variables] };
+}
+
 function fromFile([path, ...args]: string[], project: Project): Command {
   const id = project.find(path) ?? project.bins[path.replace(/^(\.\/|\/app\/)?node_modules\/\.bin\//, "")] ?? (path === "." ? project.entry : undefined);
   if (!id) throw new CommandError(`${path}: not found. A command is a script of the project, \`node\`, \`npm run\`, or the command of a package in dependencies; there is no shell`);
@@ -43,11 +52,17 @@ function fromFile([path, ...args]: string[], project: Project): Command {
 }
 
 function fromNode(words: string[], project: Project): Command {
-  const preloads = [];
+  const preloads: string[] = [];
   while (words[0]?.startsWith("-")) {
     const [option, attached] = (words.shift() as string).split(/=(.*)/s) as [string, string?];
     if (option === "--") break;
     if (IMPLIED_OPTIONS.includes(option)) continue;
+    if (Object.hasOwn(REPLACED_OPTIONS, option)) {
+      if (attached === undefined) words.shift();
+      project.warn?.(`node: ${option} has no effect: ${REPLACED_OPTIONS[option]}`);
+      continue;
+    }
+    if (option === "--no-warnings") return withVariables({ NODE_NO_WARNINGS: "1" }, fromNode([...preloads.flatMap((name) => ["-r", name]), ...words], project));
     if (option === "-v" || option === "--version") return fromNode(["-p", "process.version"], project);
     if (!/^(-[rep]|--(require|import|eval|print))$/.test(option)) throw new CommandError(`node: the option ${option} is not supported`);
     const value = attached ?? words.shift();
@@ -67,7 +82,7 @@ function fromScript(words: string[], project: Project, depth: number): Command {
   if (hook) throw new CommandError(`the script ${name} also needs ${hook}, but a container runs one command; run each by itself`);
   const split = splitWords(script);
   if (!split?.length || depth >= SCRIPT_DEPTH_MAX) throw new CommandError(`the script ${name} needs a shell, which a container lacks: ${script}`);
-  return fromWords([...split, ...args.filter((_, index) => index !== args.indexOf("--"))], project, depth + 1);
+  return withVariables({ ...project.packageVariables, npm_lifecycle_event: name }, fromWords([...split, ...args.filter((_, index) => index !== args.indexOf("--"))], project, depth + 1));
 }
 
 function fromWords([first, ...rest]: string[], project: Project, depth: number): Command {

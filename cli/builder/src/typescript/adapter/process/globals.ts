@@ -1,17 +1,17 @@
 // The globals of a process.
 
 import { defineGlobals } from "../runtime/globals.ts";
-import { memoryBytes } from "euston:engine";
-import { standardInput } from "../node/fs.ts";
+import { standardInput } from "../node/fs/descriptors.ts";
 import { noteUse } from "../runtime/snapshot.ts";
 import { AbortController, AbortSignal, acceptSignals } from "./abort.ts";
-import { pathOf } from "./catalogue.ts";
-import { exit, kill } from "./life.ts";
+import { globalConsole } from "./node/console.ts";
+import hooks, { performance } from "./node/perf_hooks.ts";
+import "./node/process.ts";
+import { MessageChannel, MessagePort } from "./node/worker_threads.ts";
 import { functions } from "./node/timers.ts";
 import "./web-crypto.ts";
 import { searchParamsOf, URLSearchParams } from "./search-params.ts";
-import { settings } from "./settings.ts";
-import { readAllInput, stderr, stdin, stdout } from "./stdio.ts";
+import { readAllInput } from "./stdio.ts";
 import { type Callback, guarded, requireFunction } from "./tasks.ts";
 
 const resolved = Promise.resolve();
@@ -21,6 +21,10 @@ defineGlobals({
   AbortController,
   AbortSignal,
   URLSearchParams,
+  MessageChannel,
+  MessagePort,
+  ...Object.fromEntries(Object.entries(hooks).filter(([name]) => /^performance/i.test(name))),
+  console: globalConsole,
   queueMicrotask: (callback: Callback): void => (requireFunction(callback), void resolved.then(() => guarded(callback))),
 });
 acceptSignals();
@@ -41,25 +45,4 @@ Object.defineProperty(String.prototype, "normalize", {
   configurable: true,
 });
 
-/** The engine does not say how much of its memory is free. */
-function memoryUsage(): NodeJS.MemoryUsage {
-  const bytes = memoryBytes();
-  return { rss: bytes, heapTotal: bytes, heapUsed: bytes, external: 0, arrayBuffers: 0 };
-}
-
 standardInput.readAll = readAllInput;
-Object.assign(process, {
-  argv: ["node", pathOf(settings.entry)],
-  argv0: "node",
-  exitCode: undefined,
-  stdin,
-  stdout,
-  stderr,
-  exit,
-  kill,
-  memoryUsage: Object.assign(memoryUsage, { rss: memoryBytes }),
-  constrainedMemory: (): number => Number(process.env.EUSTON_MEMORY_LIMIT ?? 0),
-  chdir(directory: string): void {
-    if (!/^(\/app|\.)\/?$/.test(directory)) throw new Error(`process.chdir cannot leave /app for ${directory}`);
-  },
-});

@@ -6,6 +6,7 @@ import { exitWithCode } from "wasi:cli/exit@0.2.12";
 import { needHost } from "../runtime/snapshot.ts";
 import { ROOT } from "./context.ts";
 import { Watch } from "./loop.ts";
+import { isatty } from "./stdio.ts";
 import { uncaught } from "./tasks.ts";
 import { Immediate } from "./timers.ts";
 
@@ -54,7 +55,7 @@ export function kill(pid: number, given: string | number = "SIGTERM"): true {
 function catchTermination(): void {
   if (termination) return;
   const pollable = stopping();
-  const watch: Watch = new Watch(pollable, { context: ROOT, onReady: () => (pollable.ready() ? (watch.close(), raise("SIGTERM")) : watch.arm()) });
+  const watch: Watch = new Watch(pollable, { context: ROOT, onReady: () => (pollable.ready() ? (watch.close(), raise(isatty(0) ? "SIGINT" : "SIGTERM")) : watch.arm()) });
   (termination = watch).arm();
 }
 
@@ -74,8 +75,10 @@ function onUncaught(error: unknown, origin: string): void {
 }
 
 export function watchSignals(): void {
-  if (process.listenerCount("SIGTERM") > 0) catchTermination();
-  (process as NodeJS.EventEmitter).on("newListener", (event) => event === "SIGTERM" && catchTermination());
+  // On a terminal, the node reports Ctrl-C as a request to stop.
+  const signal = isatty(0) ? "SIGINT" : "SIGTERM";
+  if (process.listenerCount(signal) > 0) catchTermination();
+  (process as NodeJS.EventEmitter).on("newListener", (event) => event === signal && catchTermination());
 }
 
 export function handleErrors(): void {

@@ -10,6 +10,7 @@ import type { Context } from "./context.ts";
 import { charge } from "./memory.ts";
 import { runTask, settle, uncaught } from "./tasks.ts";
 import { Handle, hasReferences, nextDelay, runImmediates, runTimers } from "./timers.ts";
+import { idle } from "./usage.ts";
 
 export { guarded, nextTick } from "./tasks.ts";
 export { now } from "./timers.ts";
@@ -30,6 +31,8 @@ export const sources = new Map<number, Source>();
 /** The pollables that the host cannot watch: those of wasi:http and of standard input. */
 const polled = new Map<Pollable, Source>();
 const engineTimeout = globalThis.setTimeout;
+/** Much cheaper than the monotonic clock, and its rounding errors cancel out. */
+const wallClock = Date.now;
 let tokensReady: Pollable | undefined;
 let lastToken = 0;
 let engineTasks = 0;
@@ -91,17 +94,26 @@ function dispatch(source: Source | undefined): void {
   if (source) runTask(source.context, source.onReady, source);
 }
 
+function noteWait(start: number): void {
+  const elapsed = wallClock() - start;
+  if (elapsed > 0) idle.milliseconds += elapsed;
+}
+
 function runInput(delay: number): void {
   let nanoseconds = delay === Infinity ? -1n : BigInt(Math.ceil(delay * 1e6));
   if (polled.size > 0) {
     const pollables = [...polled.keys(), (tokensReady ??= subscribe())];
     if (nanoseconds >= 0n) pollables.push(subscribeDuration(nanoseconds));
+    const start = wallClock();
     const ready = poll(pollables);
+    noteWait(start);
     if (nanoseconds >= 0n) pollables.pop()?.[Symbol.dispose]();
     for (let i = 0; i < ready.length; i++) dispatch(polled.get(pollables[ready[i]]));
     nanoseconds = 0n;
   }
+  const start = wallClock();
   const tokens = wait(nanoseconds, TOKENS_AT_ONCE);
+  noteWait(start);
   for (let i = 0; i < tokens.length; i++) dispatch(sources.get(tokens[i]));
 }
 

@@ -54,7 +54,7 @@ export function prepare(builtins: typeof loader.builtins): void {
 
 function readCommand(args: string[]): Command {
   try {
-    return interpret(args, { ...names(), entry: settings.entry, find: (path) => findByPath(resolve(path)) });
+    return interpret(args, { ...names(), entry: settings.entry, warn: console.warn, find: (path) => findByPath(resolve(path)) });
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
     console.error(error.message);

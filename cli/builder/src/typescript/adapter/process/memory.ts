@@ -5,6 +5,8 @@ import { collect, collectorSettings, memoryBytes } from "euston:engine";
 const MIB = 2 ** 20;
 /** Offsets in `collectorSettings`. */
 const [HEAP_MAX, NURSERY_MAX, HEAP_THRESHOLD, FREQUENT_GROWTH, MALLOC_THRESHOLD] = [0, 8, 12, 56, 72];
+/** GCRuntime::heapSize precedes them. */
+const HEAP_SIZE = -12;
 
 const finalizers = new Map<WeakRef<object>, () => void>();
 let uncounted = 0;
@@ -18,6 +20,12 @@ export function configureCollector(): void {
   view.setUint32(HEAP_THRESHOLD, 8 * MIB, true);
   view.setUint32(MALLOC_THRESHOLD, 12 * MIB, true);
   view.setFloat64(FREQUENT_GROWTH, 1.5, true);
+}
+
+/** The size of the collected heap, without the nursery. */
+export function heapBytes(): number {
+  const { buffer, byteOffset } = collectorSettings();
+  return new DataView(buffer).getUint32(byteOffset + HEAP_SIZE, true);
 }
 
 /** Reports memory that the collector does not count, such as the contents of Headers and URL, and the host's buffers. */

@@ -1,8 +1,9 @@
 // Links and evaluates CommonJS and ES modules. build/process/compile.mjs has the other side.
 
-import { dirname, resolve } from "node:path";
+import { resolve } from "node:path";
 import { codedError } from "../node/http-message.ts";
-import { describe, factoryOf, findByPath, names, pathOf } from "./catalogue.ts";
+import { missing } from "../node/missing.ts";
+import { describe, factoryOf, findByPath, findInPackages, names, pathOf } from "./catalogue.ts";
 import { copyExport, createNamespace, defineGetter, defineValue, fillNamespace, type Namespace } from "./namespace.ts";
 import { type Description, NO_IMPORTS, type Target } from "./positions.ts";
 
@@ -16,6 +17,9 @@ export const loader = {
   /** Set by process/preload.ts. */
   aroundEvaluation: undefined as ((module: Module, evaluate: () => Evaluation) => Evaluation) | undefined,
 };
+
+/** `require.extensions`, from which packages learn what they can load. The build compiles all modules, so a hook could not take effect. */
+const extensions = Object.fromEntries([".js", ".json", ".ts"].map((name) => [name, missing("require.extensions")]));
 
 /** `require.cache` */
 const cache = new Proxy({}, {
@@ -60,7 +64,7 @@ export class Module {
     const filename = pathOf(id);
     const require = (specifier: string): unknown => this.#require(specifier);
     Object.defineProperty(require, "main", { get: () => instances.get(loader.mainId)?.commonJs, configurable: true });
-    Object.assign(require, { cache, extensions: {}, resolve: (specifier: string) => this.#locate(specifier, "required") });
+    Object.assign(require, { cache, extensions, resolve: (specifier: string) => this.#locate(specifier, "required") });
     const path = filename.slice(0, filename.lastIndexOf("/"));
     this.commonJs = { id: filename, filename, path, paths: [], exports: {}, loaded: false, parent: id === loader.mainId ? null : (parent?.commonJs ?? {}), require };
   }
@@ -76,9 +80,9 @@ export class Module {
 
   /** Resolves a name that the build has not seen. */
   #search(specifier: string): Target | undefined {
-    if (specifier.startsWith("file:")) return findByPath(decodeURIComponent(new URL(specifier).pathname));
-    if (/^(\/|\.\.?(\/|$))/.test(specifier)) return findByPath(resolve(dirname(this.commonJs.filename), specifier));
-    return [specifier, `node:${specifier}`, `adapter:${specifier}`].find(isBuiltin) ?? names().packages[specifier] ?? findByPath(`/packages/${specifier}`);
+    const path = /^(file:|\/|\.\.?(\/|$))/.test(specifier) && resolve(this.commonJs.path, specifier.startsWith("file:") ? decodeURIComponent(new URL(specifier).pathname) : specifier);
+    if (path) return findByPath(path) ?? names().packages[path.replace(/^\/app\/node_modules\//, "")];
+    return [specifier, specifier === "sqlite" ? "" : `node:${specifier}`, `adapter:${specifier}`].find(isBuiltin) ?? names().packages[specifier] ?? findInPackages(this.commonJs.path, specifier);
   }
 
   #locate(specifier: string, kind: "required" | "imported"): string {
@@ -89,7 +93,8 @@ export class Module {
   #require(specifier: string): unknown {
     const module = instantiate(this.#resolve(specifier, "required"), this);
     if (module.evaluate()) throw codedError("ERR_REQUIRE_ASYNC_MODULE", `${module.id} has a top-level await, so it needs import() instead of require()`);
-    return module.commonJs.exports;
+    const { exports } = module.commonJs;
+    return module.description.format !== "script" && "module.exports" in Object(exports) ? (exports as Namespace)["module.exports"] : exports;
   }
 
   #call(): unknown {

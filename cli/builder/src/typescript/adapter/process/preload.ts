@@ -1,7 +1,7 @@
 // Evaluates packages during the build, and discards them in a container that differs from what they have read.
 
 import { checkpoint } from "../runtime/checkpoint.ts";
-import { differsFromBuild, resetVariables } from "../runtime/environment.ts";
+import { differsFromBuild, readsOfBuild, resetVariables } from "../runtime/environment.ts";
 import { absentFiles, build, noteUse } from "../runtime/snapshot.ts";
 import { instances, instantiate, isBuiltin, loader, type Module } from "./modules.ts";
 import { libraries } from "./positions.ts";
@@ -39,7 +39,7 @@ function instrument(): void {
 }
 
 /** The modules that use the container or fail while they are evaluated, and those that import them. */
-export function findDeferred(): { deferred: string[]; reasons: string[] } {
+export function findDeferred(): { deferred: string[]; reasons: string[]; reads: object } {
   const [deferred, reasons, stack] = [new Set<string>(), new Map<string, string>(), [] as string[]];
   const deferStack = (): void => stack.forEach((id) => deferred.add(id));
   const review = (): void => {
@@ -80,7 +80,7 @@ export function findDeferred(): { deferred: string[]; reasons: string[] } {
     restore();
     resetVariables();
   }
-  return { deferred: [...deferred], reasons: [...reasons.values()] };
+  return { deferred: [...deferred], reasons: [...reasons.values()], reads: readsOfBuild() };
 }
 
 /** The container calls the result, with whether it runs the entry without arguments or a terminal. */

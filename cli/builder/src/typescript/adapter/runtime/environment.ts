@@ -52,6 +52,11 @@ export function wasUsedInBuild(name: string): boolean {
   return false;
 }
 
+/** The patterns ignore case. */
+export function readsOfBuild(): { names: string[]; patterns: string[] } {
+  return { names: [...used.names], patterns: [...used.patterns].map(({ source }) => source) };
+}
+
 /** Whether a variable that was used during the build now has another value. */
 export function differsFromBuild(): boolean {
   for (const name of used.names) if (!(name in Object.prototype) && variables[name] !== DEFAULTS[name]) return true;

@@ -85,6 +85,8 @@ URL.canParse ??= (url: string | URL, base?: string | URL): boolean => {
   }
 };
 
+URL.parse ??= (url: string | URL, base?: string | URL): URL | null => (URL.canParse(url, base) ? new URL(url, base ?? url) : null);
+
 for (const name of ["arrayBuffer", "bytes", "text"] as const) {
   const read = Blob.prototype[name] as (this: Blob) => Promise<never>;
   Blob.prototype[name] = function (this: Blob): Promise<never> {
@@ -108,3 +110,13 @@ async function* values(this: ReadableStream<unknown>): AsyncGenerator<unknown> {
   }
 }
 Object.assign(ReadableStream.prototype, { values, [Symbol.asyncIterator]: values });
+
+Object.assign(ReadableStream, {
+  from(source: Iterable<unknown> | AsyncIterable<unknown>): ReadableStream<unknown> {
+    const items = (async function* () {
+      yield* source;
+    })();
+    const pull = (controller: ReadableStreamDefaultController): Promise<void> => items.next().then(({ done, value }) => (done ? controller.close() : controller.enqueue(value)));
+    return new ReadableStream({ pull, cancel: async () => void (await items.return()) }, { highWaterMark: 0 });
+  },
+});

@@ -34,8 +34,15 @@ export function formatFrames(frames: Frame[]): string {
 }
 
 function callSite({ name, file, line }: Frame): object {
+  const path = /^(\/|euston:)/.test(file) ? file : `/app/${file}`;
   return {
-    getFileName: () => file,
+    getFileName: () => path,
+    getScriptNameOrSourceURL: () => path,
+    getEvalOrigin: () => undefined,
+    getFunction: () => undefined,
+    isAsync: () => false,
+    isConstructor: () => false,
+    isToplevel: () => true,
     getLineNumber: () => line,
     getColumnNumber: () => 1,
     getFunctionName: () => name || null,
@@ -65,8 +72,11 @@ Object.defineProperty(Error.prototype, "stack", {
   set: setStack,
 });
 
-Error.captureStackTrace = (target: object): void => {
+Error.captureStackTrace = (target: object, hidden?: { name: string }): void => {
   const origin = new Error();
-  const get = (): unknown => stackOf(target, framesOf(origin).slice(1));
+  const get = (): unknown => {
+    const frames = framesOf(origin).slice(1);
+    return stackOf(target, frames.slice(hidden?.name ? frames.findIndex(({ name }) => name === hidden.name) + 1 : 0));
+  };
   Object.defineProperty(target, "stack", { configurable: true, get, set: setStack });
 };

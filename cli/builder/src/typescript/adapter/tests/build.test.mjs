@@ -58,12 +58,13 @@ test("a rewritten file keeps its lines and its meaning", () => {
     const note = (value) => results.push(value)
     note("é😀 " + __dirname); void note(/^\\p{Lu}$/u.test("Ë"))
     ;(() => { note(require.main === module) })()
+    note("require.main === module".length)
     for (implicit of [1]) note(implicit)`;
   const rewritten = rewrite(source, { path: "bin/www", isOwn: true, isEntry: true }, { parse: parseSync, rewritePattern });
   const [results, discarded] = [[], []];
   runInNewContext(`"use strict";${rewritten}`, { results, eustonDiscard: (value) => discarded.push(value) });
-  assert.deepEqual(results, ["é😀 /app/bin", true, true, 1]);
-  assert.equal(discarded.length, 5);
+  assert.deepEqual(results, ["é😀 /app/bin", true, true, 23, 1]);
+  assert.equal(discarded.length, 6);
   assert.equal(rewritten.split("\n").length, source.split("\n").length);
   assert.doesNotMatch(rewritten, /\\p\{/);
 });
@@ -84,4 +85,6 @@ test("a process's snapshot leaves out the packages that depend on their containe
   const { stderr } = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.js"], { cwd, env, encoding: "utf8", timeout: 600_000 });
   assert.match(stderr, /build: time uses the time, variable uses the variable KEY, writer uses the variable A, .*random uses randomness\n$/);
   assert.ok(!readFileSync(join(cwd, ".euston/build/app.wasm")).includes("wasi:sockets/tcp@0.2.12"));
+  const again = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.js"], { cwd, env: { ...env, EUSTON_VARIABLES: "KEY,UNREAD" }, encoding: "utf8", timeout: 600_000 });
+  assert.equal(again.stderr, "", "a variable that no package reads needs no new snapshot");
 });

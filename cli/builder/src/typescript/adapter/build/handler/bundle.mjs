@@ -32,6 +32,7 @@ function plugin(entry, toolchain, tools, readers) {
         if (INTERFACE.test(path)) return { path, external: true };
         const builtin = builtinSource(path, "handler");
         if (builtin) {
+          if (isOwn(importer) && builtin.name === "cluster") warn(`${relative(".", importer)}: each sandbox of a handler is a worker, so code for cluster.isPrimary does not run`);
           const isUseless = isOwn(importer) && namespace === "file" && /^(child_process|worker_threads|dgram|http2)$/.test(builtin.name);
           return { path: builtin.name, namespace: "node", warnings: isUseless ? [{ text: `the functions of ${path} fail in a sandbox` }] : [] };
         }

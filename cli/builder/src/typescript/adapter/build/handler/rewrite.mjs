@@ -15,13 +15,16 @@ function walk(node, visit) {
   for (const child of Object.values(node ?? {})) if (typeof child === "object") walk(child, visit);
 }
 
+/** Whether the node is `require.main === module` or `!module.parent`. @param {any} node */
+function isMainTest({ operator, left, right, argument }) {
+  const nameOf = (/** @type {any} */ node) => node.name ?? `${node.object?.name}.${node.property?.name}`;
+  return operator === "!" ? nameOf(argument) === "module.parent" : /^===?$/.test(operator) && [left, right].map(nameOf).sort().join() === "module,require.main";
+}
+
 /** @param {string} text @param {File} file @param {Tools} tools @returns {string} */
 export function rewrite(text, { path, isOwn, isEntry }, { parse, rewritePattern }) {
   const logsRejections = isOwn || EXPRESS_LAYER.test(path);
   if (!logsRejections && !/\\p\{/i.test(text) && !OWN_LOCATION.test(text)) return text;
-  // The bundler follows `require` only if no declaration hides it.
-  text = text.replace(/\b(const|let|var) require(?=\s*=\s*(\w+\.)?createRequire\()/, "$1 _require");
-  if (isEntry) text = text.replace(/\brequire\.main ===? module\b|\bmodule ===? require\.main\b|!module\.parent\b/g, "true");
   const { program, errors, module } = parse(/\.[cm]?tsx?$/.test(path) ? path : `${path}.jsx`, text);
   // The bundler reports them.
   if (errors.length > 0) return text;
@@ -40,7 +43,14 @@ export function rewrite(text, { path, isOwn, isEntry }, { parse, rewritePattern 
       if (isCall) edits.push([call.start, call.start, " eustonDiscard("], [call.end, call.end, ")"]);
     } else if (node.type === "MetaProperty" && node.meta.name === "import") {
       edits.push([node.start, node.end, `Object({ ...${meta}, env: process.env })`]);
+    } else if (isEntry && isMainTest(node)) {
+      edits.push([node.start, node.end, `true${"\n".repeat(text.slice(node.start, node.end).split("\n").length - 1)}`]);
+    } else if (/^Class[DE]/.test(node.type) && node.id && !node.declare && !node.body.body.some((/** @type {any} */ member) => member.static && member.key?.name === "name")) {
+      // The bundler renames classes.
+      edits.push([node.body.start + 1, node.body.start + 1, `static{({}).constructor.defineProperty(this,"name",{value:"${node.id.name}"})}`]);
     } else if (node.type === "VariableDeclarator") {
+      // The bundler follows `require` only if no declaration hides it.
+      if (node.id.name === "require" && (node.init?.callee?.property ?? node.init?.callee)?.name === "createRequire") edits.push([node.id.start, node.id.start, "_"]);
       walk(node.id, ({ name }) => declared.add(name));
     } else if (node.type === "ImportSpecifier") {
       declared.add(node.local.name);
@@ -49,6 +59,7 @@ export function rewrite(text, { path, isOwn, isEntry }, { parse, rewritePattern 
     }
   });
 
+  if (program.hashbang) edits.push([0, program.hashbang.end, ""]);
   let prelude = "";
   for (const [name, value] of [["__filename", filename], ["__dirname", posix.dirname(filename)]]) {
     if (text.includes(name) && !declared.has(name)) prelude += `var ${name} = ${JSON.stringify(value)};`;
@@ -58,5 +69,5 @@ export function rewrite(text, { path, isOwn, isEntry }, { parse, rewritePattern 
     if (name !== "exports") prelude += `"${name}" in globalThis || (globalThis.${name} = undefined);`;
   }
   const edited = edits.sort((a, b) => b[0] - a[0] || b[1] - a[1]).reduce((rest, [start, end, replacement]) => rest.slice(0, start) + replacement + rest.slice(end), text);
-  return prelude + edited.replace(/^#!/, "//");
+  return prelude + edited;
 }

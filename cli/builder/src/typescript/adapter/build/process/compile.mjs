@@ -6,7 +6,7 @@ import { describe, expandProperties, isOwn, LOADERS } from "../sources.mjs";
 import { linkModule } from "./esm.mjs";
 import { analyse } from "./syntax.mjs";
 
-/** @typedef {{ esbuild: typeof import("esbuild"), oxc: typeof import("oxc-parser"), rewritePattern: typeof import("regexpu-core").default, codec: typeof import("@jridgewell/sourcemap-codec") }} Tools */
+/** @typedef {{ esbuild: typeof import("esbuild"), oxc: typeof import("oxc-parser"), rewritePattern: typeof import("regexpu-core").default, codec: typeof import("@jridgewell/sourcemap-codec"), metadata: () => Promise<import("./decorators.mjs").Emit> }} Tools */
 /** @typedef {{ specifier: string, kind: import("./syntax.mjs").ImportKind, line: number, isEager: boolean, members: string[] }} Import */
 /**
  * @typedef {object} Compiled
@@ -17,6 +17,9 @@ import { analyse } from "./syntax.mjs";
  * @property {Import[]} imports
  * @property {string[]} [exported] The exports of an ES module, if they are known.
  * @property {boolean} [readsFiles] It refers to its own location.
+ * @property {boolean} [usesTypes] Its code depends on the types of other files.
+ * @property {string[]} [computed] The strings from which it may compute the name of an import.
+ * @property {string[]} [located] Strings that may name a package whose files it reads.
  * @property {boolean} [needsSockets]
  * @property {{ fetch: boolean, listen: boolean }} [startsServer] See process/catalogue.ts.
  */
@@ -30,15 +33,22 @@ const SOCKET_NAMES = new Map([
   ["https", ["createConnection", "ca", "cert", "rejectUnauthorized", "checkServerIdentity", "secureContext", "servername", "minVersion", "maxVersion", "lookup"]],
 ]);
 
-/** Removes types and JSX, and renames variables that hide others. @param {string} path @param {string} text @param {Tools} tools */
-async function transpile(path, text, { esbuild, codec }) {
+/** Removes types and JSX, and renames variables that hide others. @param {string} path @param {string} text @param {Tools} tools @param {boolean} [keepNames] */
+async function transpile(path, text, { esbuild, oxc, codec, metadata }, keepNames) {
   const loader = LOADERS[extname(path)] ?? "js";
-  const options = /** @type {const} */ ({ target: "es2023", sourcemap: "external", sourcesContent: false, legalComments: "none", logLevel: "silent" });
+  const options = /** @type {const} */ ({ keepNames, target: "es2023", sourcemap: "external", sourcesContent: false, legalComments: "none", logLevel: "silent" });
+  const hasDecorator = loader === "ts" && isOwn(path) && /[\s(]@[\w$]/.test(` ${text}`) && analyse(oxc.parseSync(path, text).program).hasDecorator;
+  const typed = hasDecorator ? (await metadata())(path) : undefined;
+  const linesOf = (/** @type {string} */ map) => codec.decode(JSON.parse(map).mappings).map((segments) => (segments[0]?.[2] ?? -1) + 1);
   try {
+    if (typed) {
+      const [{ map, code }, first] = [await esbuild.transform(typed.code.slice(0, typed.code.lastIndexOf("//# sourceMappingURL=")), options), linesOf(typed.map)];
+      return { text: code, lines: linesOf(map).map((line) => first[line - 1] ?? 0), usesTypes: true };
+    }
     // Only a build reads tsconfig.json.
     const built = loader === "js" ? undefined : await esbuild.build({ ...options, entryPoints: [`./${path}`], absWorkingDir: process.cwd(), outfile: ".euston/module.js", write: false });
     const { map, code } = built ? { map: built.outputFiles[0].text, code: built.outputFiles[1].text } : await esbuild.transform(text, { ...options, sourcefile: path });
-    return { text: code, lines: codec.decode(JSON.parse(map).mappings).map((segments) => (segments[0]?.[2] ?? -1) + 1) };
+    return { text: code, lines: linesOf(map), usesTypes: false };
   } catch (error) {
     const { errors } = /** @type {import("esbuild").BuildFailure} */ (error);
     throw errors ? new BuildError(describe(errors[0])) : error;
@@ -72,10 +82,22 @@ async function parse(path, text, tools) {
   const isUsable = plain && plain.errors.length === 0 && !plain.found.hidesImport;
   // esbuild also finds the errors that need scopes, such as a repeated declaration.
   const transpiled = isUsable && !isOwn(path) ? undefined : await transpile(path, text, tools);
-  const result = isUsable || !transpiled ? { .../** @type {ReturnType<typeof read>} */ (plain), lines: [] } : { ...read(transpiled.text), lines: transpiled.lines };
+  let result = isUsable || !transpiled ? { .../** @type {ReturnType<typeof read>} */ (plain), lines: [], usesTypes: false } : { ...transpiled, ...read(transpiled.text) };
+  // Keeping names costs a call for each function that is created, so only a file with a renamed one gets it.
+  if (!isUsable && [...result.found.definitions].some((name) => !name.startsWith("__") && !text.includes(name))) {
+    const named = await transpile(path, text, tools, true);
+    result = { ...named, ...read(named.text) };
+  }
   if (result.errors.length > 0 && result.program.body.length === 0) throw new BuildError(`${path}: ${result.errors[0].message}`);
   if (result.found.hidesImport) throw new BuildError(`${path}: a variable has the name of an import, in a scope that calls eval; rename it`);
   return result;
+}
+
+/** With `__dirname`, any string can be a relative path, and a listing can find any file. @param {ReturnType<typeof analyse>} found */
+function computedNames({ paths, names }) {
+  const named = [...paths].filter((path) => /\w/.test(path) || path === "./");
+  const beside = names.has("__dirname") ? [...named.map((path) => `./${path}`), ...(names.has("readdirSync") ? ["./"] : [])] : [];
+  return [...named.filter((path) => /^(\.\.?\/|[@\w])/.test(path)), ...beside];
 }
 
 /** @param {string} path Relative to the project. @param {string} source @param {boolean} isDeclaredModule By its name or its package.json. @param {Tools} tools @returns {Promise<Compiled>} */
@@ -84,7 +106,7 @@ export async function compile(path, source, isDeclaredModule, tools) {
   if (path.endsWith(".json") || TEXT_FILES.includes(extname(path))) {
     return { code: `${START}module.exports=${path.endsWith(".json") ? "JSON.parse" : ""}(${JSON.stringify(source)})})`, lines: "", format: "script", isStrict: true, imports: [] };
   }
-  const { text, program, lines, hasModuleSyntax, found } = await parse(path, source, tools);
+  const { text, program, lines, hasModuleSyntax, found, usesTypes } = await parse(path, source, tools);
   const isModule = hasModuleSyntax || found.hasTopLevelAwait || (isDeclaredModule && !found.names.has("exports"));
   const linked = isModule ? linkModule(program, found) : undefined;
   const edits = linked?.edits ?? [];
@@ -105,6 +127,9 @@ export async function compile(path, source, isDeclaredModule, tools) {
     imports: found.imports.map(({ start, ...rest }) => ({ ...rest, line: isOwn(path) ? lineAt(start) : 0, members: isOwn(path) ? [...(linked?.used.get(rest.specifier) ?? [])] : [] })),
     exported: found.names.has("exports") ? undefined : linked?.exported,
     readsFiles: found.names.has("__dirname") || found.names.has("__filename") || found.unsupported.some(({ meta }) => meta),
+    usesTypes,
+    computed: found.hasComputedImport ? computedNames(found) : undefined,
+    located: [...found.located, ...(isOwn(path) && text.includes("node_modules") ? [...found.paths].map((one) => one.replace(/^.*node_modules\//, "")) : [])],
     startsServer: { fetch: modules.includes("@hono/node-server") || found.names.has("createServer"), listen: found.names.has("listen") },
     needsSockets: modules.some((name) => /^(tls|dns(\/promises)?)$/.test(name) || SOCKET_NAMES.get(name)?.some((one) => found.names.has(one))),
   };

@@ -3,16 +3,19 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, extname, join, relative, resolve } from "node:path";
 import { digest, readIfPresent } from "../install.mjs";
-import { builtinSource, isPlainHonoServer, whyUnsupported } from "../modules.mjs";
+import { builtinSource, isPlainHonoServer, NEEDS_WEBSOCKETS, PROCESS_PACKAGES, whyUnsupported } from "../modules.mjs";
 import { BuildError } from "../report.mjs";
 import { INTERFACE, isOwn, RESOLUTION } from "../sources.mjs";
 import { compile } from "./compile.mjs";
+import { metadataCompiler } from "./decorators.mjs";
 
 /** @typedef {import("./compile.mjs").Import & { target: string }} Edge See `Target` in process/positions.ts. */
 /** @typedef {Omit<import("./compile.mjs").Compiled, "code" | "lines" | "imports"> & { imports: Edge[], stamp: string, digest: string, isDeclaredModule: boolean, error?: string }} Unit */
 
 const CACHE = ".euston/typescript-modules";
 const INDEX = join(CACHE, "index.json");
+/** As in Node.js. A handler also takes the builds for web workers. */
+const CONDITIONS = ["euston", "node", "module-sync"];
 /** Bounds the syntax trees in memory. */
 const FILES_AT_ONCE = 16;
 
@@ -52,9 +55,15 @@ export class Graph {
   #tools;
   /** @type {Promise<{ context: import("esbuild").BuildContext, build: import("esbuild").PluginBuild }> | undefined} */
   #resolver;
+  /** @type {ReturnType<typeof metadataCompiler> | undefined} */
+  #metadata;
+  /** Changes with any TypeScript file of the project. */
+  #typesStamp;
 
-  /** @param {(name: string) => Promise<any>} load @param {string} settings A change discards the cache. @param {string} layout A change discards the targets of the project's imports. */
-  constructor(load, settings, layout) {
+  /** @param {(name: string) => Promise<any>} load @param {string} settings A change discards the cache. @param {string[]} files The project's. A change discards the targets of its imports. */
+  constructor(load, settings, files) {
+    const layout = digest(files.join("\0"));
+    this.#typesStamp = digest(...files.filter((path) => /\.[cm]?tsx?$/.test(path)).map(stampOf));
     this.#load = load;
     const cache = JSON.parse(readIfPresent(INDEX) || "{}");
     this.#cache = { settings, layout, units: cache.settings === settings ? cache.units : {}, targets: cache.settings === settings && cache.layout === layout ? cache.targets : {} };
@@ -63,14 +72,14 @@ export class Graph {
 
   async #loadTools() {
     const [esbuild, oxc, regexpu, codec] = await Promise.all(["esbuild", "oxc-parser", "regexpu-core", "@jridgewell/sourcemap-codec"].map((name) => this.#load(name)));
-    return { esbuild, oxc, rewritePattern: regexpu.default, codec };
+    return { esbuild, oxc, rewritePattern: regexpu.default, codec, metadata: () => (this.#metadata ??= metadataCompiler(this.#load)) };
   }
 
   async #startResolver() {
     /** @type {import("esbuild").PluginBuild[]} */
     const builds = [];
     const plugins = [{ name: "resolver", setup: (/** @type {import("esbuild").PluginBuild} */ build) => void builds.push(build) }];
-    const context = await (await this.#load("esbuild")).context({ ...RESOLUTION, bundle: true, logLevel: "silent", plugins });
+    const context = await (await this.#load("esbuild")).context({ ...RESOLUTION, conditions: CONDITIONS, bundle: true, logLevel: "silent", plugins });
     return { context, build: builds[0] };
   }
 
@@ -80,13 +89,15 @@ export class Graph {
     if (builtin) return `node:${builtin.name}`;
     if (INTERFACE.test(specifier)) return specifier;
     if (specifier === "euston" || specifier === "abort-controller" || isPlainHonoServer(specifier, importer)) return `adapter:${specifier}`;
+    if (Object.hasOwn(PROCESS_PACKAGES, specifier)) return `adapter:${specifier}`;
     const key = `${kind} ${dirname(importer)} ${specifier}`;
     const known = this.#cache.targets[key];
     if (known && existsSync(known)) return known;
 
     const { build } = await (this.#resolver ??= this.#startResolver());
     const { path, external } = await build.resolve(specifier, { kind, resolveDir: resolve(dirname(importer)) });
-    const reason = whyUnsupported(specifier, path, "process");
+    // Many clients import these for an optional feature. A connection fails when it is made.
+    const reason = NEEDS_WEBSOCKETS.test(specifier) && !isOwn(importer) ? undefined : whyUnsupported(specifier, path, "process");
     if (reason || external || !path.startsWith("/")) return `!${reason ?? `Cannot find module '${specifier}'`}`;
     if (isOwn(importer)) this.#cache.targets[key] = relative(".", path);
     return relative(".", path);
@@ -100,7 +111,7 @@ export class Graph {
       const error = failure instanceof BuildError ? failure.message : `${path}: ${failure.message}`;
       return { error, code: `(function(){throw new SyntaxError(${JSON.stringify(error)})})`, lines: "", format: "script", isStrict: true, imports: [] };
     });
-    const unit = { ...rest, imports: imports.map((one) => ({ ...one, target: "" })), stamp, isDeclaredModule, digest: digest(lines, code) };
+    const unit = { ...rest, imports: imports.map((one) => ({ ...one, target: "" })), stamp: stamp + (rest.usesTypes ? this.#typesStamp : ""), isDeclaredModule, digest: digest(lines, code) };
     writeFileSync(join(CACHE, unit.digest), `${lines}\n${code}`);
     return unit;
   }
@@ -108,7 +119,7 @@ export class Graph {
   /** @param {string} path */
   async #add(path) {
     const [known, stamp] = [this.#cache.units[path], stampOf(path)];
-    const unit = known?.stamp === stamp ? known : await this.#compile(path, stamp);
+    const unit = known?.stamp === stamp + (known?.usesTypes ? this.#typesStamp : "") ? known : await this.#compile(path, stamp);
     const isCurrent = (/** @type {string} */ target) => unit === known && !isOwn(path) && (!isFile(target) || this.units.has(target) || existsSync(target));
     await Promise.all(unit.imports.map(async (edge) => isCurrent(edge.target) || (edge.target = await this.resolve(edge.specifier, path, edge.kind))));
     this.units.set(path, unit);

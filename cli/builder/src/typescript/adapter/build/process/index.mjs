@@ -2,14 +2,22 @@
 
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
-import { copyPackages, copyProject, OUTPUT, projectFiles, STAMP } from "../files.mjs";
+import { copyPackages, copyProject, generatedFiles, OUTPUT, projectFiles, STAMP } from "../files.mjs";
 import { ADAPTER, digest, readIfPresent } from "../install.mjs";
 import { say } from "../report.mjs";
 import { Graph } from "./graph.mjs";
 import { plan } from "./plan.mjs";
-import { snapshot } from "./snapshot.mjs";
+import { NO_READS, snapshot } from "./snapshot.mjs";
 
 const SHARED_STAMP = ".euston/typescript-shared";
+const READS = ".euston/typescript-variables";
+
+/** The variables that mattered to the last snapshot. @param {string[]} variables */
+function readByPackages(variables) {
+  /** @type {import("./snapshot.mjs").Reads} */
+  const { names, patterns } = JSON.parse(readIfPresent(READS) || "null") ?? NO_READS;
+  return variables.filter((name) => names.includes(name) || patterns.some((pattern) => new RegExp(pattern, "i").test(name)));
+}
 
 /** @param {string[]} directories Of the adapter. */
 function adapterDigest(...directories) {
@@ -32,21 +40,22 @@ function writeArchive(directory, graph, paths, more) {
   update(join(OUTPUT, directory, "index.json"), Buffer.from(JSON.stringify({ modules, ...more })));
 }
 
-/** Runs `make` unless the result was made from the same inputs. @param {string} result @param {string} stamp @param {string} inputs @param {() => unknown} make */
+/** Runs `make` unless the result was made from the same inputs. @param {string} result @param {string} stamp @param {() => string} inputs @param {() => unknown} make */
 async function unlessCurrent(result, stamp, inputs, make) {
-  if (existsSync(join(OUTPUT, result)) && readIfPresent(stamp) === inputs) return;
+  if (existsSync(join(OUTPUT, result)) && readIfPresent(stamp) === inputs()) return;
   rmSync(stamp, { force: true });
   await make();
-  writeFileSync(stamp, inputs);
+  writeFileSync(stamp, inputs());
 }
 
 /** @param {string} given The entry file. @param {string} toolchain @param {(name: string) => Promise<any>} load @param {string[]} variables */
 export async function buildProcess(given, toolchain, load, variables) {
-  const [entry, files] = [relative(".", realpathSync(given)), projectFiles()];
+  const entry = relative(".", realpathSync(given));
+  const files = [...projectFiles(), ...generatedFiles(entry)];
   const contents = (/** @type {RegExp} */ pattern) => files.filter((path) => pattern.test(path)).map(readIfPresent);
   const tools = digest(toolchain, adapterDigest("build"));
   const installed = readIfPresent(".euston/typescript-packages");
-  const graph = new Graph(load, digest(tools, installed, ...contents(/(^|\/)(package|[jt]sconfig[^/]*)\.json$/)), digest(files.join("\0")));
+  const graph = new Graph(load, digest(tools, installed, ...contents(/(^|\/)(package|[jt]sconfig[^/]*)\.json$/)), files);
   let planned;
   try {
     planned = await plan(graph, entry, files, JSON.parse(process.env.EUSTON_COMMANDS || "[]"));
@@ -67,17 +76,19 @@ export async function buildProcess(given, toolchain, load, variables) {
     hasServer: process.env.EUSTON_WORKER !== "1",
   };
   const runtime = [adapterDigest("euston", "node", "process", "runtime"), readFileSync(join(ADAPTER, "host.wit"))];
-  await unlessCurrent("app.wasm", STAMP, digest(tools, ...runtime, JSON.stringify(settings), fingerprint(libraries), ...contents(/^wit\/.*\.wit$/)), async () => {
+  const inputs = () => digest(tools, ...runtime, JSON.stringify({ ...settings, variables: readByPackages(settings.variables) }), fingerprint(libraries), ...contents(/^wit\/.*\.wit$/));
+  await unlessCurrent("app.wasm", STAMP, inputs, async () => {
     say(`compiling the packages of ${given}`);
     const work = resolve(mkdtempSync(".euston/typescript-work-"));
     try {
-      await snapshot(work, toolchain, await load("esbuild"), graph, libraries, settings);
+      const reads = await snapshot(work, toolchain, await load("esbuild"), graph, libraries, settings);
+      writeFileSync(READS, JSON.stringify(reads));
       renameSync(join(work, "app.wasm"), join(OUTPUT, "app.wasm"));
     } finally {
       rmSync(work, { recursive: true });
     }
   });
-  await unlessCurrent("shared/compiled-packages", SHARED_STAMP, digest(tools, installed, readers.join(), fingerprint(shared)), () => {
+  await unlessCurrent("shared/compiled-packages", SHARED_STAMP, () => digest(tools, installed, readers.join(), fingerprint(shared)), () => {
     rmSync(join(OUTPUT, "shared"), { recursive: true, force: true });
     copyPackages(readers);
     writeArchive("shared/compiled-packages", graph, shared);

@@ -1,11 +1,11 @@
 // Decides which modules the image has, and which of them are in the snapshot.
 
 import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
-import { createRequire } from "node:module";
-import { basename, extname, join, normalize, relative, resolve } from "node:path";
-import { packageName, VIEW_ENGINES } from "../modules.mjs";
-import { BuildError, warn } from "../report.mjs";
+import { basename, extname, join, normalize, relative } from "node:path";
+import { MISSING_MODULES, packageName, VIEW_ENGINES } from "../modules.mjs";
+import { BuildError, say, warn } from "../report.mjs";
 import { INTERFACE, isOwn, LOADERS } from "../sources.mjs";
+import { computedImports, packageDirectory } from "./computed.mjs";
 import { isFile, manifestIn } from "./graph.mjs";
 
 /** @typedef {import("./graph.mjs").Graph} Graph */
@@ -27,11 +27,35 @@ function isSmall(path) {
 
 /** The names and files of a package's commands. @param {string} name @returns {[string, string][]} */
 function binsOf(name) {
-  const root = createRequire(resolve("package.json")).resolve.paths(`${name}/x`)?.map((directory) => join(directory, name)).find(existsSync);
+  const root = packageDirectory(name);
   const bin = root && manifestIn(root)?.bin;
   if (!root || !bin) return [];
   const files = Object.entries(typeof bin === "string" ? { [basename(name)]: bin } : bin).map(([command, file]) => [command, join(root, String(file))]);
   return files.filter(([, file]) => existsSync(file) && isScript(file)).map(([command, file]) => [command, relative(".", realpathSync(file))]);
+}
+
+/** @param {string} target */
+function isMissing(target) {
+  return target.startsWith("node:") && [...MISSING_MODULES, "worker_threads"].includes(target.slice("node:".length));
+}
+
+/** The directory of the package that has a file. @param {string} path */
+function packageRoot(path) {
+  return /^(.*\/)?node_modules\/(@[^/]+\/)?[^/]+/.exec(path)?.[0];
+}
+
+/** Lists what packages import and a sandbox lacks. Optional packages that are not installed are absent in Node.js too. @param {Graph} graph @param {string[]} paths */
+function listMissing(graph, paths) {
+  /** @type {Map<string, Set<string | undefined>>} */
+  const importers = new Map();
+  for (const path of paths.filter((one) => !isOwn(one))) {
+    for (const { specifier, target } of graph.unit(path).imports) {
+      const name = isMissing(target) ? target : target.startsWith("!") && (specifier.startsWith("node:") || (!target.startsWith("!Cannot find") && packageDirectory(packageName(specifier), path))) && specifier;
+      if (name) importers.set(name, (importers.get(name) ?? new Set()).add(packageRoot(path)?.split("node_modules/").at(-1)));
+    }
+  }
+  const list = [...importers].map(([name, packages]) => `${name} (${[...packages].sort().join(", ")})`).sort();
+  if (list.length > 0) say(`packages import modules that a sandbox lacks, and fail if they use them: ${list.join(", ")}`);
 }
 
 /** Fails for errors in the project's files that are certain to run. @param {Graph} graph @param {string[]} paths */
@@ -43,7 +67,8 @@ function check(graph, paths) {
     for (const { specifier, kind, target, line, members } of imports) {
       const missing = members.find((name) => graph.units.get(target)?.exported?.includes(name) === false);
       if (missing) errors.push(`${path}:${line}: ${specifier} has no export named ${missing}`);
-      if (/^node:(child_process|worker_threads|dgram|http2)$/.test(target)) warn(`${path}:${line}: the functions of ${specifier} fail in a sandbox`);
+      if (isMissing(target)) warn(`${path}:${line}: the functions of ${specifier} fail in a sandbox`);
+      if (target === "node:cluster") warn(`${path}:${line}: cluster.fork fails in a sandbox; set \`workers\` under [sandbox] in euston.toml`);
       if (!target.startsWith("!")) continue;
       // The program can catch the failure of a call.
       if (kind === "import-statement") errors.push(`${path}:${line}: ${target.slice(1)}`);
@@ -51,6 +76,12 @@ function check(graph, paths) {
     }
   }
   if (errors.length > 0) throw new BuildError(errors.slice(0, 10).join("\nerror: "));
+}
+
+/** The directories of the packages that a file refers to by path, as in `express.static("node_modules/bootstrap/dist")`. @param {Graph} graph @param {string} path */
+function locatedPackages(graph, path) {
+  const directories = (graph.unit(path).located ?? []).flatMap((text) => (text.startsWith("./") ? packageRoot(path) : /^[@\w]/.test(text) && packageDirectory(packageName(text), path)) || []);
+  return directories.flatMap((directory) => [relative(".", directory), relative(".", realpathSync(directory))]).filter((directory) => !isOwn(directory));
 }
 
 /** The packages' modules that the project always imports when it starts, in that order. @param {Graph} graph @param {string} path @param {Set<string>} [seen] @returns {string[]} */
@@ -62,7 +93,7 @@ function startupImports(graph, path, seen = new Set()) {
 
 /** @param {Graph} graph @param {string} entry @param {string[]} files Those of the project. @param {string[][]} commands Those of euston.toml. */
 export async function plan(graph, entry, files, commands) {
-  const { dependencies = {}, optionalDependencies, devDependencies = {}, scripts = {} } = manifestIn(".") ?? {};
+  const { dependencies = {}, optionalDependencies, devDependencies = {}, scripts = {}, name: ownName, version } = manifestIn(".") ?? {};
   const installed = Object.keys({ ...dependencies, ...optionalDependencies });
   const words = new Set(commands.flat());
   for (const word of words) for (const inner of typeof scripts[word] === "string" ? scripts[word].split(/\s+/) : []) words.add(inner);
@@ -81,10 +112,20 @@ export async function plan(graph, entry, files, commands) {
   })));
 
   const served = await graph.reach([entry, ...VIEW_ENGINES.flatMap((name) => packages[name] ?? [])]);
-  check(graph, await graph.reach([entry, ...named]));
-  /** As after `npm install --omit=dev`. @param {import("./graph.mjs").Edge} edge @param {string} importer */
+  const certain = await graph.reach([entry, ...named]);
+  check(graph, certain);
+  /** As after `npm install --omit=dev`. @param {{ specifier: string, target: string }} edge @param {string} importer */
   const isAvailable = ({ specifier, target }, importer) => isSmall(target) && !(isOwn(importer) && packageName(specifier) in devDependencies && !installed.includes(packageName(specifier)));
-  await graph.reach([...ownScripts, ...Object.values(packages).filter(isFile)].filter(isSmall), isAvailable);
+  const used = new Set([...certain, ...served, ...(await graph.reach(ownScripts.filter(isSmall), isAvailable))]);
+  for (const path of used) {
+    if (!graph.unit(path).computed) continue;
+    const found = await computedImports(graph, path);
+    const available = found.names.filter(([specifier, target]) => isFile(target) && isAvailable({ specifier, target }, entry));
+    for (const [specifier, target] of available) packages[specifier] ??= target;
+    for (const added of await graph.reach([...found.files.filter(isSmall), ...available.map(([, target]) => target)].filter((one) => !used.has(one)), isAvailable)) used.add(added);
+  }
+  listMissing(graph, [...used]);
+  await graph.reach(Object.values(packages).filter(isFile).filter(isSmall), isAvailable);
   const needsSockets = [...graph.units.values()].some((unit) => unit.needsSockets);
   await graph.reach(Object.values(bins), isAvailable);
 
@@ -97,9 +138,9 @@ export async function plan(graph, entry, files, commands) {
     shared: all.filter((path) => !isOwn(path) && !isServed.has(path)),
     preload: isOwn(entry) ? startupImports(graph, entry) : [],
     /** The directories of packages that may read their own files. */
-    readers: [...new Set(all.flatMap((path) => (graph.unit(path).readsFiles && /^(.*\/)?node_modules\/(@[^/]+\/)?[^/]+/.exec(path)?.[0]) || []))],
+    readers: [...new Set([...all.flatMap((path) => (graph.unit(path).readsFiles && packageRoot(path)) || []), ...[...used].flatMap((path) => locatedPackages(graph, path))])],
     interfaces: [...new Set(all.flatMap((path) => graph.unit(path).imports.map(({ target }) => target)).filter((target) => INTERFACE.test(target)))].sort(),
     needsSockets,
-    names: { packages, bins, scripts, startsServer: { fetch: starts("fetch"), listen: starts("listen") } },
+    names: { packages, bins, scripts, packageVariables: { npm_package_name: ownName, npm_package_version: version }, startsServer: { fetch: starts("fetch"), listen: starts("listen") } },
   };
 }

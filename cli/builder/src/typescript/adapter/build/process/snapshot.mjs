@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { builtinModules } from "node:module";
 import { join } from "node:path";
 import { ADAPTER } from "../install.mjs";
-import { ABORT_CONTROLLER, builtinSource, modePlugin } from "../modules.mjs";
+import { ABORT_CONTROLLER, builtinSource, modePlugin, PROCESS_PACKAGES } from "../modules.mjs";
 import { BuildError, say, warn } from "../report.mjs";
 import { INTERFACE, RESOLUTION } from "../sources.mjs";
 import { componentize, writeWit } from "../world.mjs";
@@ -12,6 +12,13 @@ import { lineCount } from "./compile.mjs";
 import { isFile } from "./graph.mjs";
 
 /** @typedef {{ entry: string, variables: string[], preload: string[], interfaces: string[], hasSockets: boolean, hasServer: boolean }} Settings */
+/** @typedef {{ names: string[], patterns: string[] }} Reads The variables that the packages read while they are evaluated. */
+
+/** @type {Reads} */
+export const NO_READS = { names: [], patterns: [] };
+
+/** jco-std's versions of Node.js's modules, which the adapter imports as `#std/FILE`. The package exports only some of its files. */
+const STANDARD_MODULES = "node_modules/@bytecodealliance/jco-std/dist/wasi/0.2.x/node/24.x.x";
 
 /** The runtime imports all of these, but the component only those that the project needs. @param {string} name @param {Settings} settings */
 function isOmitted(name, { hasSockets, hasServer, interfaces }) {
@@ -23,16 +30,17 @@ function plugin(toolchain, settings) {
   return {
     name: "euston",
     setup(build) {
+      build.onResolve({ filter: /^#std\// }, ({ path }) => ({ path: join(toolchain, path.replace("#std", STANDARD_MODULES)) }));
+      // Its queue of ticks would run the callbacks of one request in the context of another.
+      build.onLoad({ filter: /\/jco-std\/.*\/stream\/scheduler\.js$/ }, () => ({ contents: 'export { nextTick } from "./process/tasks.ts";', resolveDir: ADAPTER }));
       build.onResolve({ filter: /^[^./#]/ }, ({ path, importer, kind, resolveDir, pluginData }) => {
         if (pluginData === "plain") return undefined;
         if (isOmitted(path, settings)) return { path, namespace: "inline", pluginData: "module.exports = {};" };
         if (path === "euston:engine" || INTERFACE.test(path)) return { path, external: true };
         if (path === "abort-controller") return { path, namespace: "inline", pluginData: ABORT_CONTROLLER };
-        // unenv's `fs` imports this, which would be a cycle.
-        if (path === "node:fs/promises" && importer.startsWith(toolchain)) path = "unenv/node/fs/promises";
         const builtin = builtinSource(path, "process");
         if (builtin) return { path: builtin.name, namespace: "inline", pluginData: builtin.source };
-        return build.resolve(path, { importer, kind, resolveDir: importer.startsWith(toolchain) ? resolveDir : toolchain, pluginData: "plain" });
+        return build.resolve(path, { importer, kind, resolveDir: importer.startsWith(toolchain) && !path.startsWith("readable-stream/") ? resolveDir : toolchain, pluginData: "plain" });
       });
       build.onLoad({ filter: /^/, namespace: "inline" }, ({ pluginData }) => ({ contents: pluginData, resolveDir: ADAPTER }));
     },
@@ -43,6 +51,7 @@ function plugin(toolchain, settings) {
 async function bundleRuntime(esbuild, toolchain, settings) {
   const files = {
     ...Object.fromEntries(builtinModules.filter((name) => builtinSource(name, "process")).map((name) => [`node:${name}`, `node:${name}`])),
+    "node:sqlite": "node:sqlite",
     "adapter:euston": "./euston/index.ts",
     "adapter:abort-controller": "abort-controller",
     "adapter:@hono/node-server": "./process/node/hono-server.ts",
@@ -52,6 +61,7 @@ async function bundleRuntime(esbuild, toolchain, settings) {
     export { run } from "./process/main.ts";
     ${settings.interfaces.map((name, index) => `import * as interface${index} from ${JSON.stringify(name)};`).join("")}
     prepare({
+      ${Object.entries(PROCESS_PACKAGES).map(([name, source]) => `"adapter:${name}": () => (${source}),`).join("")}
       ${Object.entries(files).map(([name, file]) => `"${name}": () => require("${file}"),`).join("")}
       ${settings.interfaces.map((name, index) => `${JSON.stringify(name)}: () => interface${index},`).join("")}
     });`;
@@ -105,11 +115,12 @@ export async function snapshot(directory, toolchain, esbuild, graph, paths, sett
     return componentize(directory, toolchain, runtime.code + footer, "process");
   };
 
-  /** @type {{ deferred: string[], reasons: string[] } | undefined} */
-  const report = settings.preload.length > 0 ? run().report : { deferred: [], reasons: [] };
+  /** @type {{ deferred: string[], reasons: string[], reads: Reads } | undefined} */
+  const report = settings.preload.length > 0 ? run().report : { deferred: [], reasons: [], reads: NO_READS };
   if (report?.reasons.length) say(`some modules are evaluated when a container starts, and not during the build: ${report.reasons.slice(0, 5).join(", ")}`);
-  if (report && !run(report.deferred).problem) return;
+  if (report && !run(report.deferred).problem) return report.reads;
   const { problem } = run(paths);
   if (problem) throw new BuildError(`cannot make the component: ${problem}`);
   warn("the packages could not be evaluated during the build, so containers start more slowly");
+  return NO_READS;
 }

@@ -7,6 +7,7 @@ import { hasUnicodeProperties } from "../sources.mjs";
 
 /** Their children may run later or never. */
 const CONDITIONAL = /Function|^(If|Switch|For|While|Conditional|Logical|Catch|ClassBody)/;
+const PATH = /^[\w@./-]{2,100}$/;
 
 /** The variables of a pattern. @param {Node} node @returns {string[]} */
 export function patternNames(node) {
@@ -39,6 +40,14 @@ export function analyse(program) {
     assigned: new Set(),
     /** @type {Set<number>} */
     statementStarts: new Set(),
+    /** The names of classes and functions. @type {Set<string>} */
+    definitions: new Set(),
+    /** The strings that could be a module's name or its start, except the names of plain imports. @type {Set<string>} */
+    paths: new Set(),
+    /** The arguments of `require.resolve`. @type {string[]} */
+    located: [],
+    hasComputedImport: false,
+    hasDecorator: false,
     hidesImport: false,
     hasTopLevelAwait: false,
   };
@@ -46,6 +55,8 @@ export function analyse(program) {
   /** @param {Node} node @param {Node} parent @param {string} key @param {boolean} isEager @param {boolean} isTopLevel */
   function visit(node, parent, key, isEager, isTopLevel) {
     const { type, start } = node;
+    // Bundlers write this for a literal that their target lacks.
+    if (node.callee?.name === "RegExp" && node.arguments.length === 2 && node.arguments.every(literalText)) node.regex = { pattern: literalText(node.arguments[0]), flags: literalText(node.arguments[1]) };
     if (type === "Identifier") {
       found.names.add(node.name);
       const isName = key === "label" || ((key === "key" || key === "property") && !parent.computed) || /^(Import\w*|Export)Specifier$|^ExportAll/.test(parent.type);
@@ -58,6 +69,12 @@ export function analyse(program) {
       const kind = isRequire ? "require-call" : type === "ImportExpression" ? "dynamic-import" : "import-statement";
       found.imports.push({ specifier, kind, start, isEager: isEager && kind !== "dynamic-import" && !node.callee?.property });
     }
+    if (specifier === undefined && (isRequire || type === "ImportExpression")) found.hasComputedImport = true;
+    if (specifier !== undefined && isRequire && node.callee.property) found.located.push(specifier);
+    const text = type === "TemplateElement" ? node.value.cooked : node.value;
+    if (typeof text === "string" && PATH.test(text) && found.imports.at(-1)?.start !== parent.start) found.paths.add(text);
+    if (node.id?.name && (/^(Class|Function)/.test(type) || /Class|Function/.test(node.init?.type))) found.definitions.add(node.id.name);
+    if (type === "Decorator") found.hasDecorator = true;
     if (type === "ImportExpression" || node.meta?.name === "import" || hasUnicodeProperties(node)) found.unsupported.push(node);
     if (type === "ExpressionStatement") found.statementStarts.add(start);
     if (isTopLevel && (type === "AwaitExpression" || node.await)) found.hasTopLevelAwait = true;

@@ -2,6 +2,7 @@
 
 import type { LookupAddress, LookupOptions } from "node:dns";
 import { codedError } from "../../node/http-message.ts";
+import { missingMembers } from "../../node/missing.ts";
 import { isIP } from "../network/addresses.ts";
 import { resolveName } from "../network/tcp.ts";
 import { nextTick } from "../tasks.ts";
@@ -47,18 +48,33 @@ function withCallback(query: Query): (...args: unknown[]) => void {
 const queries: Record<string, Query> = {
   ...Object.fromEntries(OTHER_QUERIES.map((name) => [name, () => unsupported(name)])),
   resolve,
-  resolve4: (hostname: string) => resolve(hostname),
-  resolve6: (hostname: string) => resolve(hostname, "AAAA"),
+  resolve4: (hostname: string, options?: { ttl?: boolean }) => (options?.ttl ? unsupported("resolve4 with ttl") : resolve(hostname)),
+  resolve6: (hostname: string, options?: { ttl?: boolean }) => (options?.ttl ? unsupported("resolve6 with ttl") : resolve(hostname, "AAAA")),
 };
+const servers = missingMembers("dns", "getServers setServers", "the node resolves names");
 const common = {
+  ...servers,
+  ADDRCONFIG: 32,
+  ALL: 16,
+  V4MAPPED: 8,
   ...Object.fromEntries(["CONNREFUSED", "NODATA", "NOTFOUND", "NOTIMP", "REFUSED", "SERVFAIL", "TIMEOUT"].map((name) => [name, `E${name}`])),
   getDefaultResultOrder: (): string => order,
   setDefaultResultOrder: (given: string): void => void (order = given),
 };
 
+const callbacks = Object.fromEntries(Object.entries(queries).map(([name, query]) => [name, withCallback(query)]));
+
+/** The node's servers, timeouts and retries apply. */
+function resolverWith(methods: object): unknown {
+  function Resolver(): void {}
+  Object.assign(Resolver.prototype as object, methods, servers);
+  return Resolver;
+}
+
 export default {
   ...common,
-  ...Object.fromEntries(Object.entries(queries).map(([name, query]) => [name, withCallback(query)])),
+  ...callbacks,
   lookup: withCallback(lookup),
-  promises: { ...common, ...queries, lookup },
+  Resolver: resolverWith(callbacks),
+  promises: { ...common, ...queries, lookup, Resolver: resolverWith(queries) },
 };

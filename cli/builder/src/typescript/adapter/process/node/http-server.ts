@@ -10,6 +10,8 @@ import { ServerResponse } from "./http-response.ts";
 
 export { ServerResponse };
 
+const UNREPORTED = ["upgrade", "connect", "checkContinue"];
+
 export function peerOf(address: string): { remoteAddress: string; remoteFamily: string } {
   return { remoteAddress: address || "127.0.0.1", remoteFamily: address.includes(":") ? "IPv6" : "IPv4" };
 }
@@ -54,6 +56,7 @@ export class Server extends EventEmitter {
     if (secured) throw codedError("ENOTSUP", `the server's option ${secured} is not supported, because the gateway terminates TLS; use http.createServer`);
     const listener = args.find((argument) => typeof argument === "function");
     if (listener) this.on("request", listener as () => void);
+    this.on("newListener", (event: string) => UNREPORTED.includes(event) && console.warn(`warning: an HTTP server never emits "${event}" in a sandbox, because the node has the connections`));
   }
 
   get listening(): boolean {
@@ -64,14 +67,15 @@ export class Server extends EventEmitter {
     if (this.#listener) throw codedError("ERR_SERVER_ALREADY_LISTEN", "Listen method has been called more than once without closing.");
     const callback = args.find((argument) => typeof argument === "function");
     if (callback) this.once("listening", callback as () => void);
-    const options = (args[0] ?? {}) as { port?: unknown; signal?: AbortSignal };
+    const options = (args[0] ?? {}) as { port?: unknown; host?: string; signal?: AbortSignal };
     try {
       this.#listener = listen((exchange) => this._serve(exchange), Number(options.port ?? args[0]) || 0)._update(true, this.#isReferenced);
       options.signal?.addEventListener("abort", () => this.close());
       nextTick(() => this.emit("listening"));
     } catch (error) {
       // Express passes the error to the callback of `listen`, where most programs ignore it.
-      if (this.listenerCount("error") > 0) console.error((error as Error).message);
+      // Fastify tries each address of localhost.
+      if (this.listenerCount("error") > 0 && !(options.host && (error as { code?: string }).code === "EADDRINUSE")) console.error((error as Error).message);
       nextTick(() => this.emit("error", Object.assign(error as Error, { syscall: "listen" })));
     }
     return this;

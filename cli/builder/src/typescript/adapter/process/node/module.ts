@@ -12,4 +12,7 @@ export default {
   builtinModules: Object.keys(loader.builtins).flatMap((id) => (id.startsWith("node:") ? id.slice("node:".length) : [])),
   isBuiltin: (name: string): boolean => isBuiltin(`node:${name.replace(/^node:/, "")}`),
   createRequire,
+  globalPaths: [],
+  /** Stack traces already have the lines of the source. */
+  findSourceMap: (): undefined => undefined,
 };

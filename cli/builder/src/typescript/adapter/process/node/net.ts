@@ -1,9 +1,12 @@
 // The client side of `node:net`.
 
+import { BlockList } from "#std/net/block-list.js";
+import { SocketAddress } from "#std/net/socket-address.js";
 import { currentContext } from "euston:engine";
 import type { LookupAddress } from "node:dns";
 import { addAbortSignal, Duplex } from "node:stream";
 import { codedError, type Done } from "../../node/http-message.ts";
+import { missing } from "../../node/missing.ts";
 import { type Context, ROOT } from "../context.ts";
 import { actualPort } from "../exchange.ts";
 import type { Source } from "../loop.ts";
@@ -250,14 +253,7 @@ function connect(...args: unknown[]): Socket {
   return (options.timeout ? socket.setTimeout(options.timeout) : socket).connect(...args);
 }
 
-/** A function or constructor that throws. */
-export function unsupported(name: string, reason = ""): () => never {
-  return function () {
-    throw codedError("ENOTSUP", `${name} is not supported${reason}`);
-  };
-}
-
-export const Server = unsupported("a TCP or TLS server", ": a process can serve only HTTP");
+export const Server = missing("a TCP or TLS server", "a process can serve only HTTP");
 
 export default {
   Socket,
@@ -266,8 +262,8 @@ export default {
   createConnection: connect,
   Server,
   createServer: Server,
-  BlockList: unsupported("net.BlockList"),
-  SocketAddress: unsupported("net.SocketAddress"),
+  BlockList,
+  SocketAddress,
   isIP,
   isIPv4: (text: unknown): boolean => isIP(text) === 4,
   isIPv6: (text: unknown): boolean => isIP(text) === 6,

@@ -4,9 +4,10 @@ import type { Negotiated, Session } from "euston:process/tls@0.1.0";
 import type { Duplex } from "node:stream";
 import type { SecureContextOptions } from "node:tls";
 import { codedError, type Done } from "../../node/http-message.ts";
+import { missing } from "../../node/missing.ts";
 import { type Certificate, checkServerIdentity, describeCertificate } from "../network/certificate.ts";
 import { defaults, SecureContext, systemRoots, tlsError } from "../network/secure-context.ts";
-import { connectArguments, type Options as SocketOptions, Server, Socket, unsupported } from "./net.ts";
+import { connectArguments, type Options as SocketOptions, Server, Socket } from "./net.ts";
 
 interface Options extends SocketOptions, SecureContextOptions {
   socket?: Duplex;
@@ -168,7 +169,7 @@ class TLSSocket extends Socket {
   getPeerCertificate(): Certificate | object {
     const der = this.#negotiated?.certificates[0];
     // The peer can send any further certificates, so a pin on one of them would not hold.
-    return der ? Object.defineProperty(describeCertificate(der), "issuerCertificate", { get: unsupported("issuerCertificate", "; trust an issuer with the option ca") }) : {};
+    return der ? Object.defineProperty(describeCertificate(der), "issuerCertificate", { get: missing("issuerCertificate", "trust an issuer with the option ca") }) : {};
   }
 
   getProtocol(): string | null {

@@ -1,0 +1,41 @@
+// Finds the modules that an import by a computed name may load, from the strings of the file that has it.
+
+import { existsSync, realpathSync, statSync } from "node:fs";
+import { createRequire } from "node:module";
+import { dirname, join, relative, resolve } from "node:path";
+import { projectFiles } from "../files.mjs";
+import { packageName } from "../modules.mjs";
+import { isOwn } from "../sources.mjs";
+
+const NOT_LOADED = /(^|\/)(tests?|__tests__|examples?|benchmarks?|bin|docs?)\/|\.(test|spec|min)\.[cm]?js$/;
+
+/** Where a package is installed, as a file sees it. @param {string} name @param {string} [importer] */
+export function packageDirectory(name, importer = "package.json") {
+  return createRequire(resolve(importer)).resolve.paths(`${name}/x`)?.map((directory) => join(directory, name)).find(existsSync);
+}
+
+/** The scripts in a directory, or those whose paths begin with `start`. @param {string} start An absolute path. */
+function scriptsAt(start) {
+  const isDirectory = existsSync(start) && statSync(start).isDirectory();
+  const directory = isDirectory ? start : dirname(start);
+  if (!existsSync(directory) || !statSync(directory).isDirectory() || !/\/node_modules\/(@[^/]+\/)?[^@/]/.test(directory)) return [];
+  const paths = projectFiles(directory).filter((path) => path.startsWith(start) && /\.([cm]?js|json)$/.test(path) && !NOT_LOADED.test(relative(directory, path)));
+  return paths.map((path) => relative(".", realpathSync(path)));
+}
+
+/**
+ * The image has all of the project's scripts anyway, so these are the files of packages.
+ * @param {import("./graph.mjs").Graph} graph @param {string} path @returns {Promise<{ files: string[], names: [string, string][] }>} `names` has specifiers and their targets.
+ */
+export async function computedImports(graph, path) {
+  /** @type {Awaited<ReturnType<typeof computedImports>>} */
+  const found = { files: [], names: [] };
+  for (const text of graph.unit(path).computed ?? []) {
+    const root = text.startsWith(".") ? undefined : packageDirectory(packageName(text), path);
+    const target = root ? await graph.resolve(text, path, "require-call") : "!";
+    if (!target.startsWith("!") && !text.endsWith("/")) found.names.push([text, target]);
+    else if (root && text !== packageName(text)) found.files.push(...scriptsAt(join(root, text.slice(packageName(text).length))));
+    else if (text.startsWith(".") && !isOwn(path)) found.files.push(...scriptsAt(resolve(dirname(path), text)));
+  }
+  return found;
+}
