@@ -96,7 +96,7 @@ function networkOptions() {
 /** The release that the project names, or one that reads its lock file. */
 function pnpmVersion() {
   const named = /^pnpm@\d+\.\d+\.\d+/.exec(readManifest().packageManager ?? "")?.[0];
-  return named ?? (/^lockfileVersion: '6/.test(readIfPresent("pnpm-lock.yaml")) ? "pnpm@8.15.9" : "pnpm@10.18.3");
+  return named ?? (readIfPresent("pnpm-lock.yaml").startsWith("lockfileVersion: '6") ? "pnpm@8.15.9" : "pnpm@10.18.3");
 }
 
 /** Installs if package.json or the lock file has changed, or a package is missing. Changes neither file. */

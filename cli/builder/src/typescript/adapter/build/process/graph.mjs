@@ -103,6 +103,11 @@ export class Graph {
     return relative(".", path);
   }
 
+  /** @param {string} stamp @param {{ usesTypes?: boolean }} [unit] */
+  #withTypes(stamp, unit) {
+    return unit?.usesTypes ? `${stamp} ${this.#typesStamp}` : stamp;
+  }
+
   /** A file with an error becomes a module that throws it. @param {string} path @param {string} stamp @returns {Promise<Unit>} */
   async #compile(path, stamp) {
     const isDeclaredModule = /^\.m[jt]s$/.test(extname(path)) || (!/^\.c[jt]s$/.test(extname(path)) && hasTypeModule(resolve(dirname(path))));
@@ -111,7 +116,7 @@ export class Graph {
       const error = failure instanceof BuildError ? failure.message : `${path}: ${failure.message}`;
       return { error, code: `(function(){throw new SyntaxError(${JSON.stringify(error)})})`, lines: "", format: "script", isStrict: true, imports: [] };
     });
-    const unit = { ...rest, imports: imports.map((one) => ({ ...one, target: "" })), stamp: stamp + (rest.usesTypes ? this.#typesStamp : ""), isDeclaredModule, digest: digest(lines, code) };
+    const unit = { ...rest, imports: imports.map((one) => ({ ...one, target: "" })), stamp: this.#withTypes(stamp, rest), isDeclaredModule, digest: digest(lines, code) };
     writeFileSync(join(CACHE, unit.digest), `${lines}\n${code}`);
     return unit;
   }
@@ -119,7 +124,7 @@ export class Graph {
   /** @param {string} path */
   async #add(path) {
     const [known, stamp] = [this.#cache.units[path], stampOf(path)];
-    const unit = known?.stamp === stamp + (known?.usesTypes ? this.#typesStamp : "") ? known : await this.#compile(path, stamp);
+    const unit = known?.stamp === this.#withTypes(stamp, known) ? known : await this.#compile(path, stamp);
     const isCurrent = (/** @type {string} */ target) => unit === known && !isOwn(path) && (!isFile(target) || this.units.has(target) || existsSync(target));
     await Promise.all(unit.imports.map(async (edge) => isCurrent(edge.target) || (edge.target = await this.resolve(edge.specifier, path, edge.kind))));
     this.units.set(path, unit);
