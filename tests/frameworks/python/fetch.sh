@@ -43,6 +43,13 @@ if ! cmp -s "$requirements" "$dir/venv/requirements.txt"; then
     cp "$requirements" "$dir/venv/"
 fi
 
+if [ "$projects" != templates ]; then
+    mkdir -p "$dir/stock"
+    cp "$here/process/stock/requirements.txt" "$dir/stock/"
+    (cd "$dir/stock" && EUSTON_CACHE=$dir/cache python3 "$root/cli/builder/src/python/adapter/build.py" --fetch)
+    "$dir/venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$dir/stock/requirements.txt"
+fi
+
 # UV_OFFLINE keeps the tests from asking the index for newer versions.
 cat >"$dir/env" <<END
 EUSTON_CACHE=$dir/cache

@@ -43,4 +43,9 @@ mod nightly {
     fn python_runs_workers_migrations_and_interactive_commands() {
         super::check(&["workers", "administration", "life"]);
     }
+
+    #[test]
+    fn stock_python_clients_work_against_real_servers() {
+        super::check(&["libraries"]);
+    }
 }

@@ -12,9 +12,10 @@ from pathlib import Path
 from commands import administration, life, programs
 from concurrency import interleaving, workers
 from harness import Project
+from libraries import libraries
 from responses import asgi, wsgi
 
-CHECKS = {check.__name__: check for check in (wsgi, asgi, interleaving, workers, programs, administration, life)}
+CHECKS = {check.__name__: check for check in (wsgi, asgi, interleaving, workers, programs, administration, life, libraries)}
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("euston", type=Path, help="the binary")

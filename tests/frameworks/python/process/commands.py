@@ -20,6 +20,12 @@ PROGRAMS = [
     "import threading, time; t = time.monotonic(); print(threading.Event().wait(0.2), time.monotonic() - t >= 0.2, time.process_time() >= 0)",
     "import threading as t, time\nfor l in t.Lock(), t.RLock():\n with l: (w := t.Timer(0.1, lambda: print(l.acquire(), l.release()))).start(); time.sleep(0.4); print(1)\n w.join()",
     "import queue, threading; q = queue.Queue(); threading.Timer(0.1, q.put, [7]).start(); print(q.get())",
+    "import threading as t; l = t.RLock(); l.acquire(); w = t.Timer(0.1, lambda: print(l.acquire(False))); w.start(); w.join()",
+    "import threading as t; w = t.Thread(target=lambda: print(t.current_thread().name), name='a'); w.start(); w.join(); print(w.is_alive(), t.active_count())",
+    "import threading as t, time; t.Thread(target=lambda: print(time.sleep(0.2))).start(); t.Thread(target=time.sleep, args=[99], daemon=True).start()",
+    "import threading as t, queue; q = queue.Queue(); t.Thread(target=lambda: print(q.get())).start(); t.Thread(target=q.put, args=[1]).start()",
+    "import asyncio as a, threading as t\nasync def f(): l, e = a.get_running_loop(), a.Event(); t.Thread(target=l.call_soon_threadsafe, args=[e.set]).start(); print(await e.wait())\na.run(f())",
+    "import mmap, fcntl\nfrom ctypes import Structure\nclass A(Structure): pass\nprint(isinstance(1, mmap.mmap))",
     "import concurrent.futures as f, threading; l = threading.local(); p = f.ThreadPoolExecutor(1, '', setattr, (l, 'a', 1)); print(p.submit(lambda: l.a).result(), vars(l))",
     "import asyncio as a\nasync def f(): l = a.get_running_loop(); print(await a.to_thread(lambda: a.run_coroutine_threadsafe(a.sleep(0.1, 3), l).result()))\na.run(f())",
     "import asyncio as a\nasync def f(): a.get_running_loop().run_in_executor(None, print, 'not awaited')\na.run(f())",
@@ -43,7 +49,8 @@ OWN = [
     (["sh", "-c", "true"], 127, "sh: command not found"),
     (["gunicorn", "--certfile=a.pem", "web:app"], 2, "'certfile' is not supported"),
     (["gunicorn", "-w4", "web:app"], 1, "gets no requests"),
-    (["python", "-c", "import threading\ntry: threading.Thread(target=print).start()\nexcept RuntimeError: pass"], 0, "can't start new thread for print"),
+    (["python", "-c", "import threading as t; a, b = t.Event(), t.Event(); t.Thread(target=lambda: (a.set(), b.wait())).start(); a.wait(); b.set()"], 0, "RuntimeError: the thread"),
+    (["python", "-c", "import mmap as m\ntry: import mmap\nexcept ImportError: m.mmap(-1, 1)"], 1, "mmap.mmap is not available"),
     (["python", "-c", "import queue; queue.Queue().get()"], 1, "waits for another thread"),
     (["python", "-c", "import ssl; ssl.create_default_context().verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF"], 1, "does not support revocation"),
 ]
@@ -92,13 +99,16 @@ def converse(project: Project, command: list[str], steps: list[tuple[str, str]])
 
 
 def administration(project: Project) -> None:
-    with project.deployed("admin", "web.py:app", "release.command = 'alembic upgrade head'"):
+    with project.deployed("admin", "web.py:app", "release.command = 'alembic upgrade head'\nstores.sqlite-files = {'db.sqlite3' = 'default'}"):
         assert "orders (head)" in output(project.execute("admin", "alembic", "current"))
         assert "Applying auth.0001_initial... OK" in output(project.run(project.euston, "app", "run", "--", "manage.py", "migrate"))
         steps = [("Username", "ann"), ("Email", "ann@example.com"), ("Password:", "not shown"), ("(again):", "not shown"), ("successfully", "")]
         shown = converse(project, ["manage.py", "createsuperuser"], steps)
         assert "ann@example.com" in shown and "not shown" not in shown, shown
         converse(project, ["python", "manage.py", "shell"], [(">>> ", "User.objects.get().check_password('not shown')"), ("True", "exit()")])
+        for wait in ("time.sleep(99)", "input(), input()"):
+            program = f"import time\ntry: print('waiting'), {wait}\nexcept KeyboardInterrupt: print('cleaned up')"
+            converse(project, ["python", "-c", program], [("waiting\r", "\x03"), ("cleaned up\r", "")])
 
 
 def life(project: Project) -> None:

@@ -69,3 +69,4 @@ def workers(project: Project) -> None:
         time.sleep(9)
         peer.may_respond.set()
         assert first.result() != idle == second.result()
+        assert first.result().split()[1] != idle.split()[1], "the workers have one process ID"

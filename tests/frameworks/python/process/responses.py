@@ -64,15 +64,15 @@ class Client:
 
 
 def use_flask(client: Client) -> list[object]:
-    for path in ("/user", "/state", "/login", "/state"):
+    for path in ("/user", "/state", "/login", "/threads", "/state"):
         client.send("GET", path)
     # A handler's sandbox would end meanwhile.
     time.sleep(1.5)
     for body in (b"[" * 100_000, b'{"a":' * 100_000, b"[" * 500 + b"]" * 500):
         client.send("POST", "/nested", body)
-    for path in ("/user", "/state"):
+    for path in ("/user", "/state", "/threads"):
         client.send("GET", path)
-    return client.send_common(notes=3)
+    return client.send_common(notes=7)
 
 
 def use_starlette(client: Client) -> list[object]:
@@ -82,12 +82,16 @@ def use_starlette(client: Client) -> list[object]:
         connection.request("POST", "/upload", MEBIBYTE * 20, {"content-length": str(1 << 26)})
     with ThreadPoolExecutor(20) as pool:
         client.seen.append(sorted(pool.map(get, [client.port] * 20, ["/meet"] * 20)))
-    return client.send_common(notes=6)
+    return client.send_common(notes=8)
 
 
 def wsgi(project: Project) -> None:
     with project.deployed("web", "web.py:app", LIMIT) as pod, project.native("gunicorn", "web:app", "--bind=fd://{}") as native:
         assert_equal(use_flask(Client(native)), use_flask(Client(pod)))
+        with connect(pod) as connection:
+            connection.request("GET", "/exit")
+            assert connection.getresponse().status == 500
+        assert json.loads(get(pod, "/state"))["visits"] == 4
         log = project.stop("web")
         assert "LookupError: in the middle" in log and log.endswith("atexit ran\n"), log
 
@@ -100,5 +104,10 @@ def asgi(project: Project) -> None:
             connection.request("GET", "/echo/header?note=a%0Aset-cookie:b")
             response = connection.getresponse()
             assert (response.status, response.getheader("set-cookie")) == (500, None)
+        assert get(pod, get(pod, "/django/link?name=env.py") + "?name=a") == (project.path / "schema/env.py").read_text()
+        for path in ("../web.py", "%2e%2e/web.py", "/0/web.py", "versions", "%00"):
+            with connect(pod) as connection:
+                connection.request("GET", f"/django/static/{path}?name=a")
+                assert connection.getresponse().status == 404, path
         log = project.stop("service")
-        assert "LookupError: in a view" in log and log.endswith("the handler ran\nthe lifespan ended\n"), log
+        assert "LookupError: in a view" in log and "the handler ran\n" in log and log.endswith("the lifespan ended\n"), log

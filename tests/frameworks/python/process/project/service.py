@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 import httpx
+import jobs
 from django.core.asgi import get_asgi_application
 from starlette.applications import Starlette
 from starlette.background import BackgroundTask
@@ -58,7 +59,7 @@ def fired(_request: Request) -> Response:
 
 
 def background(_request: Request) -> Response:
-    return Response("accepted", background=BackgroundTask(note_later, "in the background"))
+    return Response(jobs.submit(NOTES.add), background=BackgroundTask(note_later, "in the background"))
 
 
 async def echo(request: Request) -> Response:

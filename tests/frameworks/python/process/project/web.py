@@ -5,11 +5,13 @@ import hashlib
 import json
 import os
 import random
+import sys
 import threading
 import time
 from collections.abc import Iterator
 from typing import Any
 
+import jobs
 import requests
 from flask import Flask, Response, request, session
 
@@ -39,6 +41,16 @@ def login() -> str:
     session["user"] = "member"
     threading.Timer(0.1, FIRED.append, ["after login"]).start()
     return "ok"
+
+
+@app.get("/threads")
+def threads() -> str:
+    return jobs.submit(FIRED.append)
+
+
+@app.get("/exit")
+def leave() -> str:
+    sys.exit(3)
 
 
 @app.get("/user")
@@ -91,4 +103,4 @@ def upload() -> str:
 def identity() -> str:
     if url := request.args.get("after"):
         requests.get(url, timeout=100)
-    return IDENTITY
+    return f"{IDENTITY} {os.getpid()}"

@@ -10,10 +10,13 @@ from typing import NamedTuple
 TOKEN = re.compile(
     r"""(?P<comment>--[^\n]*|/\*.*?(?:\*/|\Z))
       | '[^']*(?:'|\Z) | "[^"]*(?:"|\Z) | `[^`]*(?:`|\Z) | \[[^\]]*(?:\]|\Z)
-      | (?P<parameter>[:@$][\w$]+) | \w[\w$]* | \S""",
+      | (?P<parameter>[:@$][\w$]+) | \?\d* | \w[\w$]* | \S""",
     re.VERBOSE | re.DOTALL,
 )
 WRITES = ("INSERT", "UPDATE", "DELETE", "REPLACE")
+# Each calls the function of its name.
+OPERATORS = ("GLOB", "LIKE", "MATCH", "REGEXP")
+BEFORE_TABLE = ("EXISTS", "INTO", "REFERENCES", "TABLE")
 
 
 class Statement(NamedTuple):
@@ -23,6 +26,8 @@ class Statement(NamedTuple):
     names: tuple[str, ...]
     # The name after SAVEPOINT, RELEASE or ROLLBACK TO.
     savepoint: str | None
+    # The functions and collations that it may use, in upper case.
+    calls: frozenset[str]
 
 
 def split(script: str) -> list[str]:
@@ -54,4 +59,9 @@ def analyze(sql: str) -> Statement:
                 break
     has_savepoint = verb in ("SAVEPOINT", "RELEASE") or (verb == "ROLLBACK" and "TO" in words)
     names = tuple(dict.fromkeys(token[0] for token in tokens if token["parameter"]))
-    return Statement(verb, names, words[-1].strip("'\"`[]") if has_savepoint else None)
+    return Statement(verb, names, words[-1].strip("'\"`[]") if has_savepoint else None, calls_in(words))
+
+
+def calls_in(words: list[str]) -> frozenset[str]:
+    triples = zip(["", *words], words, [*words[1:], ""])
+    return frozenset(word for before, word, after in triples if before == "COLLATE" or word in OPERATORS or (after == "(" and before not in BEFORE_TABLE))

@@ -110,6 +110,9 @@ class Connection:
             self._run("COMMIT")
 
     def rollback(self) -> None:
+        self._roll_back()
+
+    def _roll_back(self) -> None:
         if self.in_transaction:
             self._run("ROLLBACK")
 
@@ -137,6 +140,13 @@ class Connection:
         self._session = self._session or current().session(self._database)
         return self._session
 
+    def _prepare(self, is_write: bool) -> None:
+        if is_write and self.isolation_level is not None and not self.in_transaction:
+            self._run(f"BEGIN {self.isolation_level}")
+
+    def _prepare_script(self) -> None:
+        self.commit()
+
     def _run(self, sql: str, values: Sequence[Value] = ()) -> Rows:
         """Runs one statement, and follows its effect on the transaction."""
         session, statement = self._open(), analyze(sql)
@@ -158,7 +168,7 @@ class Connection:
     def _set_levels(self, levels: list[str | None]) -> None:
         before, self._levels = self._levels, levels
         if levels and not before:
-            self._open().began(self.rollback)
+            self._open().began(self._roll_back)
         elif before and not levels:
             self._open().ended()
 
@@ -192,7 +202,7 @@ class Cursor:
 
     def executescript(self, script: str) -> Cursor:
         """Commits first, and begins no transaction of its own."""
-        self.connection.commit()
+        self.connection._prepare_script()
         for sql in split(text(script, "a script")):
             self.connection._run(sql)
         return self
@@ -203,15 +213,14 @@ class Cursor:
         values = bind(statement, parameters)
         self.description, self.rowcount, self._rows = None, -1, iter(())
         is_write = statement.verb in WRITES
-        if is_write and connection.isolation_level is not None and not connection.in_transaction:
-            connection._run(f"BEGIN {connection.isolation_level}")
+        connection._prepare(is_write)
         columns, rows = connection._run(sql, values)
         if is_write:
             self.rowcount, self.lastrowid = connection._open().counters()
         self.description = tuple((name, None, None, None, None, None, None) for name in columns) or None
         self._rows = iter(rows)
         if rows and self.row_factory:
-            cursor = describing_cursor(tuple(columns)) if self.row_factory is Row else self
+            cursor = describing_cursor(tuple(columns)) if isinstance(self.row_factory, type) and issubclass(self.row_factory, Row) else self
             self._rows = map(functools.partial(self.row_factory, cursor), rows)
         return self.rowcount
 

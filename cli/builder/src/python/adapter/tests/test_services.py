@@ -2,6 +2,7 @@ import contextlib
 import datetime
 import random
 import sqlite3
+import zoneinfo
 
 import pytest
 from euston import _sql, db, events, kv, testing
@@ -106,8 +107,7 @@ def test_django_computes_dates_as_its_own_backend_does():
     import django
     from django.conf import settings
     from django.core.management import call_command
-    from django.db import NotSupportedError
-    from django.db.models import DateField, TimeField, functions
+    from django.db.models import DateField, F, Max, Min, TimeField, functions
 
     databases = {"default": {"ENGINE": "euston.django"}, "stock": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
     settings.configure(DATABASES=databases, INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes"], TIME_ZONE="UTC")
@@ -120,11 +120,18 @@ def test_django_computes_dates_as_its_own_backend_does():
     columns = [functions.Extract("date_joined", kind) for kind in extracts] + [functions.TruncDate("date_joined")]
     columns += [functions.Trunc("date_joined", kind) for kind in "year quarter month week day hour minute second".split()]
     columns += [functions.Trunc("date_joined", "week", DateField()), functions.Trunc("date_joined", "hour", TimeField())]
+    # The second in which Berlin's summer time began, the one before it, and a time before 1970.
+    moments += [datetime.datetime.fromtimestamp(moment, datetime.UTC) for moment in (1616893200, 1616893199, -1e8 - 0.25)]
+    for zone in (zoneinfo.ZoneInfo("Europe/Berlin"), zoneinfo.ZoneInfo("Australia/Lord_Howe"), datetime.timezone(datetime.timedelta(hours=-2.5))):
+        columns += [function("date_joined", tzinfo=zone) for function in (functions.TruncDate, functions.TruncTime, functions.TruncMonth, functions.ExtractHour)]
+    age = F("date_joined") - last
+    columns += [age, F("date_joined") + datetime.timedelta(microseconds=1), F("date_joined") - datetime.timedelta(days=400.5), F("date_joined") + age]
     results = []
     for alias in databases:
         call_command("migrate", database=alias, verbosity=0)
         User.objects.using(alias).bulk_create(User(username=f"{at}%", date_joined=moment) for at, moment in enumerate(moments))
         results.append(list(User.objects.using(alias).filter(username__endswith="%").order_by("id").values_list("date_joined", *columns)))
     assert len(results[0]) == len(moments) and results[0] == results[1]
-    with pytest.raises(NotSupportedError):
-        list(User.objects.values_list(functions.ExtractDay("date_joined", tzinfo=datetime.timezone(datetime.timedelta(hours=2)))))
+    spans = [User.objects.using(alias).aggregate(span=Max("date_joined") - Min("date_joined")) for alias in databases]
+    assert spans[0] == spans[1]
+    assert sorted(shuffled := list(User.objects.order_by("?").values_list("id"))) != shuffled

@@ -1,9 +1,9 @@
-import sys
-
 ALLOWED_HOSTS = ["*"]
-DATABASES = {"default": {"ENGINE": "euston.django" if sys.platform == "wasi" else "django.db.backends.sqlite3", "NAME": ":memory:"}}
-INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes"]
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop/../db.sqlite3"}}
+INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "django.contrib.staticfiles"]
 MIDDLEWARE = ["shop.urls.Remember"]
 PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
 ROOT_URLCONF = "shop.urls"
 SECRET_KEY = "for tests"
+STATIC_ROOT, STATIC_URL, STATICFILES_DIRS = "collected", "/django/static/", ["schema"]
+STORAGES = {"staticfiles": {"BACKEND": "django.contrib.staticfiles.storage.ManifestStaticFilesStorage"}}

@@ -6,7 +6,8 @@ import threading
 
 from asgiref.local import Local
 from asgiref.sync import async_to_sync, sync_to_async
-from django.http import HttpRequest, JsonResponse
+from django.http import HttpRequest, HttpResponse, JsonResponse
+from django.templatetags.static import static
 from django.urls import path
 from django.utils.deprecation import MiddlewareMixin
 
@@ -31,4 +32,4 @@ async def interleave(request: HttpRequest) -> JsonResponse:
     return JsonResponse({"names": [request.before, OF_TASK.name, *await sync_to_async(read)(pause)], "traces": []})
 
 
-urlpatterns = [path("interleave", interleave)]
+urlpatterns = [path("interleave", interleave), path("link", lambda request: HttpResponse(static(request.GET["name"])))]

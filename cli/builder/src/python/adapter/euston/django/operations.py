@@ -6,6 +6,10 @@ from typing import Any
 
 from django.db import NotSupportedError
 from django.db.backends.sqlite3 import operations
+from django.db.backends.utils import split_tzname_delta
+from django.db.models import functions
+
+from .zones import offset_template
 
 Sql = tuple[str, tuple[Any, ...]]
 
@@ -27,15 +31,59 @@ DATE_STARTS = {
     "day": "date({0})",
 }
 TIME_STARTS = {"hour": "%%H:00:00", "minute": "%%H:%%M:00", "second": "%%H:%%M:%%S"}
+# SQLite would round 23:59:59.9996 up to the next day.
+WHOLE = "substr({0}, 1, CASE WHEN substr({0}, 3, 1) = ':' THEN 8 ELSE 19 END)"
+FRACTION = "substr({0}, instr({0} || '.', '.'), 7)"
+MICROSECONDS = f"(unixepoch({WHOLE}) * 1000000 + CAST(substr({FRACTION} || '000000', 2, 6) AS INTEGER))"
+# For a duration, or a point in time.
+OPERAND = f"iif(typeof({{0}}) = 'text', {MICROSECONDS}, {{0}})"
+REMAINDER = "(m - (m / 1000000 - (m < m / 1000000 * 1000000)) * 1000000)"
+TIMESTAMP = f"datetime((m - {REMAINDER}) / 1000000, 'unixepoch') || iif({REMAINDER}, '.' || substr(1000000 + {REMAINDER}, 2), '')"
+
+
+def fill(template: str, sql: str, params: Any) -> Sql:
+    return template.format(sql), tuple(params) * template.count("{0}")
+
+
+def random_sql(expression: Any, compiler: Any, connection: Any, stock: Any = functions.Random.as_sqlite, **context: Any) -> Any:
+    if isinstance(connection.ops, DatabaseOperations):
+        return "((random() & 9007199254740991) / 9007199254740992.0)", []
+    return stock(expression, compiler, connection, **context)
+
+
+functions.Random.as_sqlite = random_sql
 
 
 class DatabaseOperations(operations.DatabaseOperations):  # type: ignore[misc]
+    def _local(self, tzname: str | None) -> str:
+        if not (tzname and self.connection.timezone) or tzname == self.connection.timezone_name:
+            return WHOLE
+        if self.connection.timezone_name != "UTC":
+            raise NotSupportedError("the replicated database converts times only from UTC; remove TIME_ZONE from DATABASES")
+        name, sign, delta = split_tzname_delta(tzname)
+        hours, minutes = map(int, (delta or "0:0").split(":"))
+        moment = f"unixepoch({WHOLE}) {sign or '+'} {hours * 3600 + minutes * 60}"
+        return f"datetime({moment} + {offset_template(name or 'UTC').format(moment)}, 'unixepoch')"
+
     def _apply(self, template: str, sql: str, params: Any, tzname: str | None = None) -> Sql:
-        if tzname and tzname != self.connection.timezone_name:
-            raise NotSupportedError(f"the replicated database cannot convert times to {tzname}; compare with a range, or pass tzinfo=datetime.UTC")
-        # SQLite would round 23:59:59.9996 up to the next day.
-        operand = f"substr({sql}, 1, CASE WHEN substr({sql}, 3, 1) = ':' THEN 8 ELSE 19 END)"
-        return template.format(operand), tuple(params) * 2 * template.count("{0}")
+        return fill(template.format(self._local(tzname)), sql, params)
+
+    def datetime_cast_time_sql(self, sql: str, params: Any, tzname: str | None) -> Sql:
+        return fill(f"(time({self._local(tzname)}) || {FRACTION})", sql, params)
+
+    def subtract_temporals(self, internal_type: str, lhs: Sql, rhs: Sql) -> Sql:
+        left, right = fill(MICROSECONDS, *lhs), fill(MICROSECONDS, *rhs)
+        return f"({left[0]} - {right[0]})", left[1] + right[1]
+
+    def combine_duration_expression(self, connector: str, sub_expressions: list[str]) -> str:
+        # It checks the arguments.
+        super().combine_duration_expression(connector, sub_expressions)
+        left, right = sub_expressions
+        if connector in "*/":
+            return f"({left} {'* 1.0 /' if connector == '/' else '*'} {right})"
+        # Each operand must appear once, because its parameters do.
+        total = f"SELECT {OPERAND.format('a')} {connector} {OPERAND.format('b')} AS m, (typeof(a) = 'text') != (typeof(b) = 'text') AS is_time"
+        return f"(SELECT iif(is_time, {TIMESTAMP}, m) FROM ({total} FROM (SELECT {left} AS a, {right} AS b)))"
 
     def datetime_extract_sql(self, lookup_type: str, sql: str, params: Any, tzname: str | None = None) -> Sql:
         return self._apply(f"CAST({EXTRACTS[lookup_type.lower()]} AS INTEGER)", sql, params, tzname)

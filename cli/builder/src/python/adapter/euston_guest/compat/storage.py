@@ -5,10 +5,12 @@ import re
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-from .. import phase
+from .. import IS_PROCESS, phase
 from ..host.stores import mounts
 
 WRITE = re.compile(r"\s*(INSERT|UPDATE|DELETE|REPLACE|CREATE|ALTER|DROP)\b", re.IGNORECASE)
+DRIVERS = 'euston.db.connect(), "sqlite+euston://" in SQLAlchemy, or the ENGINE "euston.django"'
+ADVICE = "list the file in sqlite-files, under [stores] in euston.toml" if IS_PROCESS else DRIVERS
 
 
 def file_of(database: Any) -> str | None:
@@ -31,8 +33,7 @@ def warn_of_file(database: Any) -> None:
     if is_lost:
         phase.warn(
             f"what the application writes to the SQLite file {path} is lost with the next deployment or restart, and when it "
-            'scales to zero. Use the replicated database: euston.db.connect(), "sqlite+euston://" in SQLAlchemy, or the '
-            'ENGINE "euston.django"'
+            f"scales to zero. Use the replicated database: {ADVICE}"
         )
 
 

@@ -1,4 +1,4 @@
-"""asyncio's own selector loop, on the reactor and without threads."""
+"""asyncio's own selector loop, on the reactor."""
 
 import asyncio
 import contextvars
@@ -8,6 +8,7 @@ import select
 import selectors
 import signal
 import sys
+import weakref
 from asyncio.selector_events import BaseSelectorEventLoop
 from collections import deque
 from collections.abc import Callable
@@ -15,7 +16,8 @@ from typing import Any
 
 from .exchange import CURRENT, Exchange
 from .inline import TURN_STEP_SECONDS, TURN_STEPS, fresh_context, must_defer, run_as, worker_thread
-from .reactor import REACTOR
+from .polling import Poll
+from .scheduler import MAIN, SCHEDULER, Cause, Events
 
 # While callbacks are ready, the loop looks for I/O and requests once in this many rounds.
 BUSY_ROUNDS = 8
@@ -24,25 +26,14 @@ NESTING_MAX = 4
 FRAMES_PER_NESTING = 250
 
 
-class Poller:
-    """A `select.poll` whose waits also end for requests, timers and signals."""
+class Poller(Poll):
+    """Its waits also end for requests, threads and signals."""
 
-    def __init__(self) -> None:
-        self.poller = select.poll()
-        self.descriptors: set[int] = set()
-        self.modify = self.poller.modify
+    loop: "Loop"
 
-    def register(self, descriptor: int, events: int) -> None:
-        self.poller.register(descriptor, events)
-        self.descriptors.add(descriptor)
-
-    def unregister(self, descriptor: int) -> None:
-        self.poller.unregister(descriptor)
-        self.descriptors.discard(descriptor)
-
-    def poll(self, milliseconds: float | None) -> list[tuple[int, int]]:
+    def poll(self, milliseconds: float | None = None) -> Events:
         try:
-            return REACTOR.wait(None if milliseconds is None else milliseconds / 1000, self.poller if self.descriptors else None)
+            return self.loop.wait(None if milliseconds is None else milliseconds / 1000, self.poller if self.descriptors else None)
         except OSError as error:
             # libc fails the whole call because of one closed or unconnected socket.
             invalid = [(descriptor, select.POLLNVAL) for descriptor in self.descriptors if not can_poll(descriptor)]
@@ -61,6 +52,7 @@ def can_poll(descriptor: int) -> bool:
 
 class Selector(selectors.PollSelector):
     _selector_cls = Poller
+    _selector: Poller
     _fd_to_key: dict[int, selectors.SelectorKey]
     # Starts at most one request, and returns whether the loop has new work.
     accept: Callable[[], bool] | None = None
@@ -77,7 +69,7 @@ class Selector(selectors.PollSelector):
             events = super().select(timeout)
         else:
             events = []
-            REACTOR.wait(timeout)
+            self._selector.loop.wait(timeout, None)
         if self.accept and timeout != 0:
             self.accept()
         return events
@@ -85,6 +77,7 @@ class Selector(selectors.PollSelector):
 
 class Loop(BaseSelectorEventLoop):
     _selector: Selector
+    _stopping: bool
     _ready: deque[Any]
     _run_once: Callable[[], None]
 
@@ -92,10 +85,34 @@ class Loop(BaseSelectorEventLoop):
         # For each nested wait, the request that it waits for.
         self.awaited: list[Exchange | None] = []
         self.signals: set[int] = set()
+        self.conditions: list[Callable[[], object]] = []
         super().__init__(Selector())
+        self._selector._selector.loop = weakref.proxy(self)
+
+    def wait(self, timeout: float | None, poller: Any) -> Events:
+        if SCHEDULER.job is not MAIN:
+            seconds = math.inf if timeout is None else timeout
+            SCHEDULER.wait(Cause.SOCKET if poller else Cause.SLEEP, lambda: self._ready or (poller and poller.poll(0)), seconds, poller)
+            return list(poller.poll(0)) if poller else []
+        if self.conditions:
+            return SCHEDULER.idle(timeout, poller, self.conditions[-1], None)
+        return SCHEDULER.idle(timeout, poller, self.has_stopped, self.step)
+
+    def has_stopped(self) -> bool:
+        return self._stopping
+
+    def step(self, timeout: float) -> None:
+        """Runs one round for a thread that waits above this loop."""
+        timer = self.call_later(timeout, int)
+        asyncio._set_running_loop(self)
+        try:
+            self._run_once()
+        finally:
+            asyncio._set_running_loop(None)
+            timer.cancel()
 
     def _make_self_pipe(self) -> None:
-        """No other thread exists that could interrupt a wait."""
+        """The scheduler ends a wait during which another thread has run."""
 
     _close_self_pipe = _write_to_self = _make_self_pipe
 
@@ -152,6 +169,7 @@ class Loop(BaseSelectorEventLoop):
         interrupted, held = len(self._ready), []
         accept, self._selector.accept = self._selector.accept, None
         self.awaited.append(awaited)
+        self.conditions.append(lambda: condition() or self.time() >= deadline)
         sys.setrecursionlimit(sys.getrecursionlimit() + FRAMES_PER_NESTING)
         try:
             while not condition():
@@ -169,6 +187,7 @@ class Loop(BaseSelectorEventLoop):
         finally:
             sys.setrecursionlimit(sys.getrecursionlimit() - FRAMES_PER_NESTING)
             self.awaited.pop()
+            self.conditions.pop()
             self._selector.accept = accept
             if timer:
                 timer.cancel()

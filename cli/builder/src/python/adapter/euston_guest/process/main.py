@@ -15,7 +15,7 @@ import euston._backend
 from .. import compat, phase, survey, warmup
 from ..compat import missing, storage
 from ..snapshot import ADAPTER, EXCHANGE, LIBRARY, PACKAGES, PROJECT, compile_tree
-from . import commands, modules, pools, services, serving, sockets, system, threads, tracing
+from . import absent, commands, django_static, modules, polling, pools, sentry, services, serving, sockets, sqlite_files, system, terminal, threads, tracing
 from .preload import Preloader
 
 
@@ -28,15 +28,19 @@ class WasiCliRun026(exports.WasiCliRun026):  # type: ignore[misc]
 def start() -> None:
     PRELOADER.inputs.randomness.reseed()
     system.resume()
+    terminal.attach()
+    if (files := os.environ.get("EUSTON_SQLITE_FILES")) is not None:
+        sqlite_files.configure(files)
     commands.run(sys.argv[1:])
 
 
 def install() -> None:
     system.buffer_lines()
     patches: dict[str, compat.Patch] = {name: patch for name, patch in missing.PATCHES.items() if name != "flask"}
-    for part in (storage, threads, pools, sockets, system, tracing, serving):
+    for part in (storage, sqlite_files, django_static, threads, pools, polling, sentry, sockets, system, terminal, tracing, serving):
         patches.update(part.PATCHES)
     compat.install(patches)
+    sys.meta_path.insert(0, absent.Finder())
     euston._backend.use(services.ProcessBackend())
 
 

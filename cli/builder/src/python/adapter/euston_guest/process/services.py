@@ -19,7 +19,7 @@ from ..phase import require_sandbox, warn
 from .bindings import server
 from .exchange import CURRENT, Exchange
 from .inline import position, run_loop_until
-from .reactor import REACTOR
+from .scheduler import SCHEDULER, Cause, Job
 
 T = TypeVar("T")
 
@@ -50,6 +50,7 @@ class Session(stores.Database):
         super().__init__(label)
         self.label = label
         self.is_read_only = False
+        self.job: Job | None = None
         self.owner: Exchange | None = None
         self.rollback: weakref.WeakMethod[Callable[[], None]] | None = None
 
@@ -59,12 +60,14 @@ class Session(stores.Database):
     def obstacle(self, sql: str) -> "Session | None":
         if self.rollback:
             return self if self.is_foreign() else None
-        if self.is_read_only or not self.in_transaction or analyze(sql).verb in READS or position() is None:
+        if self.is_read_only or not self.in_transaction or analyze(sql).verb in READS or not (position() or SCHEDULER.running):
             return None
         return next((other for other in self.in_transaction if other.label == self.label and not other.is_read_only), None)
 
     def wait_for_end(self, seconds: float) -> bool:
         transaction = self.rollback
+        if position() is None:
+            return bool(SCHEDULER.running) and SCHEDULER.wait(Cause.LOCK, lambda: self.rollback is not transaction, seconds)
         return run_loop_until(lambda: self.rollback is not transaction, seconds, self.owner)
 
     def execute(self, sql: str, parameters: Sequence[Value]) -> Rows:
@@ -81,6 +84,9 @@ class Session(stores.Database):
     def began(self, rollback: Callable[[], None]) -> None:
         self.owner, self.rollback = CURRENT.get(), weakref.WeakMethod(rollback)
         self.in_transaction.add(self)
+        if not self.is_read_only:
+            self.job = SCHEDULER.job
+            self.job.held += 1
         if self.owner:
             self.owner.transactions += (self.abandon,)
             if self.owner.has_ended and (found := position()):
@@ -102,16 +108,15 @@ class Session(stores.Database):
     def ended(self) -> None:
         if self.owner:
             self.owner.transactions = tuple(other for other in self.owner.transactions if other != self.abandon)
-        self.owner = self.rollback = None
+        if self.job:
+            self.job.held -= 1
+        self.owner = self.rollback = self.job = None
         self.in_transaction.discard(self)
 
     def close(self) -> None:
         self.ended()
         # Its finalizer closes it, unless the garbage collector already has.
         del self.connection
-
-
-REACTOR.critical_sections.append(lambda: any(not one.is_read_only for one in Session.in_transaction))
 
 
 class Bucket(stores.Bucket):

@@ -2,40 +2,42 @@
 
 import _socket
 import errno
-import math
 import os
-import select
-from time import monotonic
+from collections.abc import Callable
+from select import POLLIN, poll
 from typing import Any
 
 from .. import phase
-from .reactor import REACTOR
+from .polling import must_yield, wait_for_events
 
 
 def wait_readable(socket: Any) -> None:
-    """Lets timers and the handler of SIGTERM run while a read blocks."""
-    if not REACTOR.can_interrupt() or (timeout := socket.gettimeout()) == 0:
+    """Lets threads and signal handlers run while a read blocks."""
+    if not must_yield() or (timeout := socket.gettimeout()) == 0:
         return
+    poller = poll()
     try:
-        socket.getpeername()
-    except OSError:
+        poller.register(socket, POLLIN)
+        if poller.poll(0):
+            return
+    except (OSError, ValueError):
+        # The read reports that the socket is closed or not connected.
         return
-    poller = select.poll()
-    poller.register(socket, select.POLLIN)
-    deadline = monotonic() + (math.inf if timeout is None else timeout)
-    while not REACTOR.wait(deadline - monotonic(), poller):
-        if monotonic() >= deadline:
-            raise TimeoutError("timed out")
+    if not wait_for_events(poller, timeout):
+        raise TimeoutError("timed out")
 
 
-def recv(socket: Any, *args: Any) -> bytes:
-    wait_readable(socket)
-    return _socket.socket.recv(socket, *args)
+def after_waiting(name: str) -> Callable[..., Any]:
+    method = getattr(_socket.socket, name)
+
+    def read(socket: Any, /, *args: Any, **options: Any) -> Any:
+        wait_readable(socket)
+        return method(socket, *args, **options)
+
+    return read
 
 
-def recv_into(socket: Any, *args: Any, **options: Any) -> int:
-    wait_readable(socket)
-    return _socket.socket.recv_into(socket, *args, **options)
+recv: Callable[..., bytes] = after_waiting("recv")
 
 
 def getsockname(socket: Any) -> Any:
@@ -71,7 +73,8 @@ def patch_socket(module: Any) -> None:
     module.getaddrinfo, module.gethostbyname = getaddrinfo, gethostbyname
     module.gethostname = lambda: os.environ.get("HOSTNAME", "localhost")
     module.socket.__init__, module.socket.getsockname = initialize, getsockname
-    module.socket.recv, module.socket.recv_into = recv, recv_into
+    for name in ("recv", "recv_into", "recvfrom", "recvfrom_into", "_accept"):
+        setattr(module.socket, name, after_waiting(name))
 
 
 def patch_platform(module: Any) -> None:

@@ -1,4 +1,4 @@
-"""Standard streams, the terminal, signals, clocks and the exit of a process."""
+"""Standard streams, signals, clocks and the exit of a process."""
 
 import atexit
 import contextlib
@@ -12,16 +12,19 @@ import time
 import warnings
 import zoneinfo
 from collections.abc import Callable
-from typing import Any, TextIO
+from typing import Any
 
 from .. import phase
-from .bindings import exit_with_code, terminal
+from .bindings import exit_with_code
 from .command_line import UsageError
+from .polling import must_yield
 from .reactor import REACTOR
-from .threads import finish_timers
+from .scheduler import MAIN, SCHEDULER, Cause
 
-DEFAULTS = {"HOME": "/tmp"}
+DEFAULTS = {"HOME": "/tmp", "USER": "nobody"}
 UTC = ("", "UTC", "UTC0", "Etc/UTC", "GMT")
+# That of libc.
+process_id = os.getpid()
 
 
 def buffer_lines() -> None:
@@ -35,6 +38,9 @@ def buffer_lines() -> None:
 
 def resume() -> None:
     """Renews what the standard library has read during the build."""
+    global process_id
+    if (index := os.environ.get("EUSTON_WORKER_INDEX", "")).isdecimal():
+        process_id += int(index)
     for name, value in DEFAULTS.items():
         os.environ.setdefault(name, value)
     vars(logging)["_startTime"] = time.time_ns()
@@ -70,9 +76,10 @@ def run_and_exit(function: Callable[[], object]) -> None:
     code = 1
     try:
         code = exit_code(function)
-        for callback in [*reversed(vars(threading)["_threading_atexits"]), finish_timers]:
+        for callback in [*reversed(vars(threading)["_threading_atexits"]), SCHEDULER.finish_threads]:
             exit_code(callback)
         atexit._run_exitfuncs()
+        exit_code(SCHEDULER.finish_daemons)
         # The interpreter is not finalised, which would close the files. Wrappers are younger than what they wrap.
         streams = [sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__]
         files = [one for one in reversed(gc.get_objects()) if issubclass(type(one), io.IOBase.__mro__[1])]
@@ -84,13 +91,21 @@ def run_and_exit(function: Callable[[], object]) -> None:
 
 
 def patch_os(module: Any) -> None:
-    """libc tells the node only whether the code is 0."""
+    """libc tells the node only whether the code is 0, and gives each worker the same process ID."""
 
     def exit_now(status: int) -> None:
         phase.require_sandbox("exits")
         exit_with_code(status & 0xFF)
 
-    module._exit = exit_now
+    masks = [0o022]
+
+    def umask(mask: int, /) -> int:
+        """Files have no permissions, and the container has one user."""
+        masks.append(mask & 0o777)
+        return masks.pop(0)
+
+    module._exit, module.umask = exit_now, umask
+    module.getpid, module.getppid = staticmethod(lambda: process_id), staticmethod(lambda: 1)
 
 
 def patch_signal(module: Any) -> None:
@@ -109,9 +124,10 @@ def patch_time(module: Any) -> None:
     block = module.sleep
 
     def sleep(seconds: float, /) -> None:
-        if REACTOR.can_interrupt() and seconds >= 0:
-            REACTOR.wait(0)
-            REACTOR.wait_until(bool, seconds)
+        if must_yield() and seconds >= 0:
+            if SCHEDULER.job is MAIN:
+                REACTOR.wait(0)
+            SCHEDULER.wait(Cause.SLEEP, bool, seconds)
         else:
             block(seconds)
 
@@ -121,16 +137,4 @@ def patch_time(module: Any) -> None:
     module.process_time, module.process_time_ns = module.monotonic, module.monotonic_ns
 
 
-def patch_getpass(module: Any) -> None:
-    def getpass(prompt: str = "Password: ", stream: TextIO | None = None, *, echo_char: str | None = None) -> str:
-        terminal.set_echo(False)
-        try:
-            return str(module._raw_input(prompt, stream))
-        finally:
-            terminal.set_echo(True)
-            print(file=stream or sys.stderr)
-
-    module.getpass = getpass
-
-
-PATCHES = {"os": patch_os, "signal": patch_signal, "time": patch_time, "getpass": patch_getpass}
+PATCHES = {"os": patch_os, "signal": patch_signal, "time": patch_time}

@@ -1,87 +1,16 @@
-"""`threading` without threads: thread-local data, waits and timers work, and starting any other thread fails."""
+"""The layer beneath `threading`: thread-local data, and threads that the scheduler runs."""
 
 import _thread
-import contextvars
 import math
-import sys
 import threading
-import weakref
-from time import monotonic
+from collections.abc import Callable
 from typing import Any
 
 from .. import phase
-from .exchange import CURRENT
-from .inline import RUNNING, LogicalThread, position, run_as, run_loop_until
-from .reactor import REACTOR
+from . import locks
+from .inline import RUNNING
+from .scheduler import SCHEDULER, Cause, Job, deadlock
 
-# A request that waits this long without a timeout is taken to be deadlocked.
-DEADLOCK_SECONDS = 20
-DEADLOCK = "this code waits for another thread, but Python on Euston has only one"
-
-
-class BareLock:
-    """CPython's own lock traps when it has to wait, and ignores a timeout."""
-
-    __slots__ = ("__weakref__", "is_held")
-
-    def __init__(self) -> None:
-        self.is_held = False
-
-    def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
-        if self.is_held and not (blocking and self.wait(timeout)):
-            return False
-        self.is_held = True
-        return True
-
-    def wait(self, timeout: float) -> bool:
-        phase.require_sandbox("waits for a lock")
-        has_loop = position() is not None
-        if REACTOR.is_in_timer and timeout < 0 and self in MUTEXES:
-            raise RuntimeError(DEADLOCK)
-        seconds = timeout if timeout >= 0 else DEADLOCK_SECONDS if has_loop or CURRENT.get() else math.inf
-        if has_loop:
-            run_loop_until(lambda: not self.is_held, seconds, CURRENT.get())
-        else:
-            REACTOR.wait_until(lambda: not self.is_held or (timeout < 0 and not REACTOR.can_interrupt()), seconds)
-        if self.is_held and timeout < 0:
-            raise RuntimeError(DEADLOCK)
-        return not self.is_held
-
-    def release(self, *_error: object) -> None:
-        if not self.is_held:
-            raise RuntimeError("release unlocked lock")
-        self.is_held = False
-
-    def locked(self) -> bool:
-        return self.is_held
-
-    __enter__, __exit__, _at_fork_reinit = acquire, release, __init__
-
-
-MUTEXES: "weakref.WeakSet[Any]" = weakref.WeakSet()
-
-
-class Lock(BareLock):
-    """Unlike the locks on which a Condition waits, it postpones timers while it is held."""
-
-    __slots__ = ()
-
-    def __init__(self) -> None:
-        super().__init__()
-        MUTEXES.add(self)
-
-
-def reentrant_lock() -> Any:
-    lock = _thread.RLock()
-    MUTEXES.add(lock)
-    return lock
-
-
-def holds_mutex() -> bool:
-    return any(lock.is_held if isinstance(lock, Lock) else lock._is_owned() for lock in MUTEXES)
-
-
-REACTOR.critical_sections.append(holds_mutex)
 get_own, set_own = object.__getattribute__, object.__setattr__
 
 
@@ -140,71 +69,56 @@ def current_thread() -> Any:
     return thread.facade
 
 
-def refuse(thread: Any) -> None:
-    phase.require_sandbox("starts a thread")
-    work = getattr(thread._target, "__qualname__", None) or type(thread).__qualname__
-    message = f"can't start new thread for {work}: Python on Euston has no threads. Use a thread pool, threading.Timer, an asyncio task or a worker"
-    # Some libraries catch the error and continue without their thread.
-    phase.warn(message)
-    raise RuntimeError(message)
+class Handle(Job):
+    """Replaces `_thread._ThreadHandle`."""
 
-
-class Timer(threading.Timer):
-    """Runs at the first wait of the process after it is due."""
-
-    _started: threading.Event
-    _invoke_excepthook: Any
-    is_done = False
-
-    def start(self) -> None:
-        # A subclass's own `run` usually repeats for ever.
-        if phase.is_build or type(self).run is not Timer.run:
-            refuse(self)
-        if self._started.is_set():
-            raise RuntimeError("threads can only be started once")
-        self._started.set()
-        REACTOR.timers[self] = monotonic() + self.interval
-
-    def __call__(self) -> None:
-        thread = LogicalThread()
-        thread.facade, self._ident = self, thread.ident
-        try:
-            if not self.finished.is_set():
-                run_as(thread, contextvars.Context().run, lambda: self.function(*self.args, **self.kwargs))
-        except BaseException:
-            self._invoke_excepthook(self)
-        self.is_done = True
-        self.finished.set()
-
-    def cancel(self) -> None:
-        self.finished.set()
-        if REACTOR.timers.pop(self, None) is not None:
-            self.is_done = True
-
-    def is_alive(self) -> bool:
-        return self._started.is_set() and not self.is_done
+    def is_done(self) -> bool:
+        return self.is_finished
 
     def join(self, timeout: float | None = None) -> None:
-        if not self._started.is_set():
-            raise RuntimeError("cannot join thread before it is started")
-        self.finished.wait(timeout)
+        if self in SCHEDULER.running and timeout is None:
+            raise deadlock()
+        SCHEDULER.wait(Cause.LOCK, self.is_done, math.inf if timeout is None else timeout, awaited=self)
 
 
-def finish_timers() -> None:
-    """CPython waits for its threads before it exits."""
+def start_joinable_thread(function: Any, handle: Handle, daemon: bool) -> None:
+    phase.require_sandbox("starts a thread")
+    thread = function.__self__
+    handle.function, handle.name, handle.is_daemon = function, thread.name, daemon
+    handle.is_timer = type(thread).run is run_timer
+    SCHEDULER.add(handle, thread.interval if handle.is_timer and not thread.finished.is_set() else 0)
+    handle.thread.facade, thread._ident = thread, handle.thread.ident
+    thread._started.set()
 
-    def pending() -> int:
-        return sum(isinstance(timer, Timer) and not timer.daemon for timer in REACTOR.timers)
 
-    REACTOR.wait_until(lambda: REACTOR.is_stopping or not pending(), math.inf)
-    if count := pending():
-        print(f"warning: the container stops before {count} of its timers have run", file=sys.stderr)
+def start_new_thread(function: Callable[..., object], args: tuple[Any, ...], kwargs: dict[str, Any] | None = None, /) -> int | None:
+    thread = threading.Thread(target=function, args=args, kwargs=kwargs, daemon=True)
+    thread.start()
+    return thread.ident
+
+
+def run_timer(timer: Any) -> None:
+    """The scheduler starts a timer when it is due, so that it occupies no stack until then."""
+    if not timer._os_thread_handle.is_timer:
+        timer.finished.wait(timer.interval)
+    if not timer.finished.is_set():
+        timer.function(*timer.args, **timer.kwargs)
+    timer.finished.set()
+
+
+def cancel_timer(timer: Any) -> None:
+    timer.finished.set()
+    if timer._os_thread_handle.is_timer and timer._os_thread_handle in SCHEDULER.pending:
+        SCHEDULER.run(timer._os_thread_handle)
 
 
 def patch_threading(module: Any) -> None:
-    module.Lock, module.RLock, module._allocate_lock = Lock, reentrant_lock, BareLock
-    module.local, module.Timer, module.Thread.start = Local, Timer, refuse
-    module.get_ident, module.current_thread = get_ident, current_thread
+    module.Lock, module._CRLock, module._allocate_lock = locks.Lock, locks.RLock, locks.Waiter
+    module._ThreadHandle, module._start_joinable_thread = Handle, start_joinable_thread
+    module.Timer.run, module.Timer.cancel = run_timer, cancel_timer
+    module.local, module.get_ident, module.current_thread = Local, get_ident, current_thread
+    module.get_native_id = get_ident
+    vars(_thread)["start_new_thread"] = start_new_thread
 
 
 def patch_queue(module: Any) -> None:

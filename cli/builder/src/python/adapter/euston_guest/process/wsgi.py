@@ -2,6 +2,8 @@
 
 import functools
 import io
+import itertools
+import math
 import os
 import sys
 from collections.abc import Callable, Iterator
@@ -15,6 +17,7 @@ from .bindings import server
 from .exchange import CANCELLED, CURRENT, FULL, UNKNOWN_ADDRESS, WRITE_BYTES_MAX, Exchange
 from .headers import parse_headers
 from .reactor import REACTOR
+from .scheduler import SCHEDULER
 
 
 class WsgiExchange(Exchange):
@@ -75,9 +78,10 @@ class WsgiExchange(Exchange):
                     close()
         except ClientDisconnected:
             pass
-        except SystemExit:
-            raise
-        except BaseException:
+        except BaseException as error:
+            # The handler of SIGTERM may exit. A view that does fails only its request, as under gunicorn.
+            if REACTOR.is_stopping and not isinstance(error, Exception):
+                raise
             self.log_failure()
         finally:
             self.end()
@@ -126,17 +130,23 @@ def serve(app: App, port: int) -> None:
         "wsgi.multiprocess": True,
         "wsgi.run_once": False,
     }
-    served = 0
-    while not REACTOR.is_stopping:
+    served = itertools.count(1)
+
+    def is_stopping() -> bool:
+        return REACTOR.is_stopping
+
+    def step(timeout: float) -> None:
         request = server.accept()
         if request is None:
-            REACTOR.wait(None)
-            continue
+            SCHEDULER.idle(timeout, None, is_stopping, step)
+            return
         exchange = WsgiExchange(request)
         CURRENT.set(exchange)
         exchange.run(app, base)
         CURRENT.set(None)
-        served += 1
-        # Under constant load, timers must still run, and tokens must not accumulate.
-        if REACTOR.timers or served % 16 == 0:
-            REACTOR.wait(0)
+        # Under constant load, threads must still run, and tokens must not accumulate.
+        if SCHEDULER.pending or next(served) % 16 == 0:
+            SCHEDULER.idle(0, None, is_stopping, step)
+
+    while not REACTOR.is_stopping:
+        step(math.inf)

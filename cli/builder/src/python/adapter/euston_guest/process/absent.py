@@ -1,0 +1,77 @@
+"""The standard modules that WASI lacks. Many packages import one and never use it, so only its use fails.
+
+An import directly within `try` still fails, because such code has an alternative.
+"""
+
+import dis
+import sys
+from importlib.machinery import ModuleSpec, PathFinder
+from types import FrameType, ModuleType
+from typing import Any, NoReturn
+
+from .libraries import STANDARD_LIBRARY
+
+NAMES = set("bz2 ctypes ctypes.util ctypes.wintypes fcntl grp lzma mmap pty pwd resource syslog termios tty _multiprocessing".split())
+IMPORT = dis.opmap["IMPORT_NAME"]
+
+
+class AbsentError(ImportError, NotImplementedError):
+    """An ImportError, for the code that imports the module which uses the member."""
+
+
+class Member(type):
+    """A class, so that it can appear in annotations, `isinstance`, `except` and lists of base classes."""
+
+    def refuse(cls, *_args: object, **_options: object) -> NoReturn:
+        raise AbsentError(f"{cls.__name__} is not available in WebAssembly")
+
+    def __getattr__(cls, name: str) -> Any:
+        return member(cls.__name__, name)
+
+    __call__ = __index__ = __mul__ = __rmul__ = refuse
+
+
+def member(owner: str, name: str) -> Member:
+    # Programs detect Windows by the second kind.
+    if name.startswith("__") or name.lower().startswith("win"):
+        raise AttributeError(f"{owner} has no attribute {name!r}")
+    return Member(f"{owner}.{name}", (Exception,), {})
+
+
+def check_importer(name: str, frame: FrameType) -> None:
+    code, at = frame.f_code, frame.f_lasti
+    if code.co_code[at] == IMPORT and any(entry.start <= at < entry.end for entry in vars(dis)["_parse_exception_table"](code)):
+        raise ModuleNotFoundError(f"No module named {name!r}", name=name)
+
+
+class Module(ModuleType):
+    def __getattribute__(self, name: str) -> Any:
+        # CPython reads this when it finds the module in `sys.modules`.
+        if name == "__spec__":
+            check_importer(self.__name__, sys._getframe(1))
+        return super().__getattribute__(name)
+
+    def __getattr__(self, name: str) -> Any:
+        return member(self.__name__, name)
+
+
+class Finder:
+    def find_spec(self, name: str, path: Any, target: object = None) -> ModuleSpec | None:
+        if name not in NAMES:
+            return None
+        # The project or a package may supply it.
+        own = None if path is not None else PathFinder.find_spec(name)
+        if own and own.origin and not own.origin.startswith(STANDARD_LIBRARY):
+            return None
+        frame = sys._getframe(1)
+        while frame.f_back and frame.f_code.co_filename.startswith("<frozen importlib._"):
+            frame = frame.f_back
+        check_importer(name, frame)
+        is_probe = frame.f_code.co_name == "find_spec"
+        return None if is_probe else ModuleSpec(name, self, is_package=True)  # type: ignore[arg-type]
+
+    def create_module(self, spec: ModuleSpec) -> Module:
+        return Module(spec.name)
+
+    def exec_module(self, module: Module) -> None:
+        """It has no code."""
