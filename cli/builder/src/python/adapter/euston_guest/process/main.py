@@ -14,8 +14,8 @@ import euston._backend
 
 from .. import compat, phase, survey, warmup
 from ..compat import missing, storage
-from ..snapshot import ADAPTER, EXCHANGE, LIBRARY, PACKAGES, PROJECT, compile_tree
-from . import absent, commands, django_static, modules, polling, pools, sentry, services, serving, sockets, sqlite_files, system, terminal, threads, tracing
+from ..snapshot import ADAPTER, EXCHANGE, LIBRARY, PACKAGES, PROJECT, UNUSED_LIBRARY, compile_tree
+from . import absent, commands, django_start, django_static, index, modules, polling, pools, sentry, services, serving, sockets, sqlite_files, system, terminal, threads, tracing
 from .preload import Preloader
 
 
@@ -47,6 +47,8 @@ def install() -> None:
 def preload() -> Preloader:
     compile_tree(ADAPTER)
     sys.path[:] = map(str, [LIBRARY, PACKAGES, ADAPTER])
+    for root in (LIBRARY, PACKAGES, ADAPTER):
+        index.add(str(root), UNUSED_LIBRARY if root is LIBRARY else ())
     os.chdir(PROJECT)
     os.environ.clear()
     os.environ.update(system.DEFAULTS)
@@ -55,7 +57,9 @@ def preload() -> Preloader:
     preloader = Preloader()
     tempfile.tempdir = "/tmp"
     with survey.capture_output():
-        sys.meta_path.insert(0, preloader.load(modules.candidates(str(PACKAGES))))
+        sys.meta_path.insert(0, libraries := preloader.load(modules.candidates(str(PACKAGES))))
+    if django := libraries.waiting.get("django"):
+        django_start.prepare(django.modules, str(ADAPTER))
     tempfile.tempdir = None
     # The project's directory was empty.
     sys.path_importer_cache.pop(str(PROJECT), None)

@@ -24,7 +24,8 @@ SUBMODULES = {
         contrib.admin contrib.admin.apps contrib.admin.views.main contrib.auth contrib.auth.apps contrib.auth.decorators contrib.auth.hashers
         contrib.auth.password_validation contrib.auth.validators contrib.auth.context_processors contrib.contenttypes.apps
         contrib.messages.apps contrib.messages.middleware contrib.messages.context_processors contrib.sessions.apps contrib.sessions.middleware
-        contrib.sessions.backends.db contrib.sessions.serializers contrib.sites.shortcuts contrib.staticfiles.apps
+        contrib.sessions.backends.db contrib.sessions.serializers contrib.sites.shortcuts contrib.staticfiles.apps contrib.staticfiles.storage
+        contrib.messages.storage.fallback conf.locale.en.formats template.loaders.filesystem
     """,
     "fastapi": "middleware.cors middleware.gzip security staticfiles templating",
     "pydantic": "main fields functional_validators functional_serializers networks root_model type_adapter plugin._loader v1",

@@ -118,7 +118,7 @@ def patch_threading(module: Any) -> None:
     module.Timer.run, module.Timer.cancel = run_timer, cancel_timer
     module.local, module.get_ident, module.current_thread = Local, get_ident, current_thread
     module.get_native_id = get_ident
-    vars(_thread)["start_new_thread"] = start_new_thread
+    vars(_thread).update(start_new_thread=start_new_thread, _local=Local)
 
 
 def patch_queue(module: Any) -> None:
