@@ -100,6 +100,8 @@ vars(importlib.import_module("test.support.threading_helper"))["can_start_thread
 # With a handler, each wait passes through the reactor.
 signal.signal(signal.SIGTERM, lambda *_: os._exit(143))
 REACTOR.wait = bounded_wait
+# The tests of thread pools refer to this class, which needs several interpreters.
+vars(importlib.import_module("concurrent.futures"))["InterpreterPoolExecutor"] = None
 if variant:
     sqlite3.connect = connect_replicated
 TESTS = list(flatten(unittest.defaultTestLoader.loadTestsFromModule(importlib.import_module(f"test.test_{name}"))))

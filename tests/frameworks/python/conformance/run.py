@@ -29,7 +29,7 @@ limits.memory = "2Gi"
 stores.sqlite-files = { "db.sqlite3" = "default" }
 """
 GUEST = ["kubectl", "exec", "deploy/cpython", "--", "python", "guest.py"]
-START_SECONDS, TEST_SECONDS = 300, 15
+START_SECONDS, TEST_SECONDS = 300, 10
 
 
 def forward(lines: IO[bytes], reports: queue.Queue[Any]) -> None:

@@ -12,7 +12,7 @@ import sqlite3
 from collections import defaultdict
 
 from ._backend import Session
-from ._sql import TOKEN
+from ._sql import TOKEN, quote
 
 COLUMNS = """
     SELECT m.name, c.name, c.type FROM (SELECT name, type FROM sqlite_master UNION ALL SELECT name, type FROM sqlite_temp_master) m, pragma_table_xinfo(m.name) c
@@ -20,10 +20,6 @@ COLUMNS = """
 """
 # It tells a declared type from one that SQLite has derived from an expression.
 MARK = "declared_"
-
-
-def quote(name: str) -> str:
-    return '"' + name.replace('"', '""') + '"'
 
 
 def as_query(sql: str) -> str:

@@ -1,11 +1,10 @@
 """What `sqlite3.connect` returns for a file that stands for a replicated database.
 
-The classes derive from those of `sqlite3`, so that `isinstance` and factories work, but never initialise them.
+The classes derive from those of `sqlite3`, so that `isinstance` and factories work.
 """
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import importlib
 import math
@@ -46,9 +45,44 @@ def derive(factory: Any, own: type) -> Any:
     return own if issubclass(own, factory) else type(factory.__name__, (factory, own), {})
 
 
+@functools.cache
+def local_connection() -> sqlite3.Connection:
+    """For the base class of cursors. It refuses tables, in case a subclass calls that class by name."""
+    connection = sqlite3.Connection(":memory:", check_same_thread=False)
+    connection.set_authorizer(lambda action, *_: sqlite3.SQLITE_OK if action == sqlite3.SQLITE_SELECT else sqlite3.SQLITE_DENY)
+    return connection
+
+
 class Cursor(db.Cursor, sqlite3.Cursor):  # type: ignore[misc]
     # These hide the read-only attributes of the base class.
     connection = description = rowcount = lastrowid = None  # type: ignore[assignment]
+    _is_closed = False
+
+    def __new__(cls, connection: Connection, *_args: object) -> Cursor:
+        """The __init__ of a factory may bypass this class's."""
+        self = super().__new__(cls)
+        Cursor.__init__(self, connection)
+        return self
+
+    def __init__(self, connection: Connection) -> None:
+        sqlite3.Cursor.__init__(self, local_connection())
+        super().__init__(connection)
+
+    def close(self) -> None:
+        self._is_closed = True
+        self._rows = iter(self._check, None)
+
+    def _check(self) -> None:
+        if self._is_closed:
+            raise sqlite3.ProgrammingError("Cannot operate on a closed cursor.")
+
+    def _execute(self, sql: str, parameters: db.Parameters) -> int:
+        self._check()
+        count = super()._execute(sql, parameters)
+        # A factory may call `sqlite3.Row`, which takes the names from the base class.
+        if self.description and self.row_factory not in (None, sqlite3.Row):
+            sqlite3.Cursor.execute(self, db.describing_query(column[0] for column in self.description))
+        return count
 
 
 class Connection(db.Connection, sqlite3.Connection):  # type: ignore[misc]
@@ -74,6 +108,8 @@ class Connection(db.Connection, sqlite3.Connection):  # type: ignore[misc]
         *,
         autocommit: int = LEGACY_TRANSACTION_CONTROL,
     ) -> None:
+        sqlite3.Connection.__init__(self, ":memory:", check_same_thread=False)
+        sqlite3.Connection.close(self)
         super().__init__(self._label, isolation_level)
         self._timeout, self._detect_types, self.text_factory = timeout, detect_types, str
         # The names of the functions and collations that are written in Python.
@@ -97,9 +133,11 @@ class Connection(db.Connection, sqlite3.Connection):  # type: ignore[misc]
         return self._open().execute("SELECT total_changes()", ())[1][0][0]
 
     def cursor(self, factory: Any = Cursor) -> Any:
+        self._open()
         return derive(factory, Cursor)(self)
 
     def commit(self) -> None:
+        self._open()
         if self._autocommit is not True:
             super().commit()
 
@@ -128,13 +166,14 @@ class Connection(db.Connection, sqlite3.Connection):  # type: ignore[misc]
 
     def getlimit(self, category: int, /) -> int:
         """The node keeps SQLite's defaults."""
-        with contextlib.closing(sqlite3.Connection(":memory:")) as local:
-            return local.getlimit(category)
+        return local_connection().getlimit(category)
 
     def iterdump(self, **options: Any) -> Any:
         return importlib.import_module("sqlite3.dump")._iterdump(self, **options)
 
     def _open(self) -> Session:
+        if self._is_closed:
+            raise sqlite3.ProgrammingError("Cannot operate on a closed database.")
         if self._session:
             return self._session
         session = super()._open()
@@ -206,4 +245,9 @@ def connect(label: str, is_read_only: bool, /, *args: Any, **options: Any) -> Co
     connection: Connection = kind.__new__(kind)
     connection._label, connection._is_read_only = label, is_read_only
     kind.__init__(connection, *args, **options)
+    # The factory has called `sqlite3.Connection.__init__` by name.
+    if not hasattr(connection, "_callbacks"):
+        factories = connection.row_factory, connection.text_factory
+        Connection.__init__(connection, *args, **options)
+        connection.row_factory, connection.text_factory = factories
     return connection

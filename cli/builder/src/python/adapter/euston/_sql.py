@@ -30,6 +30,10 @@ class Statement(NamedTuple):
     calls: frozenset[str]
 
 
+def quote(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'
+
+
 def split(script: str) -> list[str]:
     """Leaves out what has only comments."""
     statements, start, has_content = [], 0, False
@@ -45,6 +49,8 @@ def split(script: str) -> list[str]:
 
 @functools.lru_cache(maxsize=256)
 def analyze(sql: str) -> Statement:
+    if "\0" in sql:
+        raise sqlite3.ProgrammingError("the query contains a null character")
     if ";" in sql and len(split(sql)) > 1:
         raise sqlite3.ProgrammingError("execute() takes one statement; use executescript() for several")
     tokens = [token for token in TOKEN.finditer(sql) if not token["comment"] and token[0] != ";"]

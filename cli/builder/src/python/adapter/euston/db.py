@@ -32,7 +32,7 @@ from sqlite3 import (
 from typing import Any, Union
 
 from ._backend import Rows, Session, Value, current, integer, text
-from ._sql import WRITES, Statement, analyze, split
+from ._sql import WRITES, Statement, analyze, quote, split
 
 __all__ = [
     "Binary",
@@ -73,7 +73,7 @@ class Connection:
     def __init__(self, database: str, isolation_level: str | None) -> None:
         self._session: Session | None = None
         self._database = text(database, "a database's name")
-        self._isolation_level = isolation_level
+        self._isolation_level = checked_level(isolation_level)
         self._is_closed = False
         # The open savepoints. None stands for BEGIN.
         self._levels: list[str | None] = []
@@ -91,7 +91,7 @@ class Connection:
     def isolation_level(self, level: str | None) -> None:
         if level is None:
             self.commit()
-        self._isolation_level = level
+        self._isolation_level = checked_level(level)
 
     def cursor(self, factory: type[Cursor] | None = None) -> Cursor:
         return (factory or Cursor)(self)
@@ -152,6 +152,14 @@ class Connection:
         session, statement = self._open(), analyze(sql)
         try:
             rows = session.execute(sql, values)
+        except IntegrityError:
+            # ON CONFLICT ROLLBACK ends the transaction, and only then can another begin.
+            if self._levels:
+                with contextlib.suppress(OperationalError):
+                    session.execute("BEGIN", ())
+                    session.execute("ROLLBACK", ())
+                    self._set_levels([])
+            raise
         except OperationalError as error:
             if self._levels and statement.verb == "ROLLBACK" and statement.savepoint is None:
                 # Closing the session ends the transaction, if the error has not.
@@ -171,6 +179,12 @@ class Connection:
             self._open().began(self._roll_back)
         elif before and not levels:
             self._open().ended()
+
+
+def checked_level(level: str | None) -> str | None:
+    if level is not None and text(level, "isolation_level").upper() not in ("", "DEFERRED", "IMMEDIATE", "EXCLUSIVE"):
+        raise ValueError("isolation_level string must be '', 'DEFERRED', 'IMMEDIATE', or 'EXCLUSIVE'")
+    return level and level.upper()
 
 
 def levels_after(levels: list[str | None], statement: Statement) -> list[str | None]:
@@ -220,7 +234,7 @@ class Cursor:
         self.description = tuple((name, None, None, None, None, None, None) for name in columns) or None
         self._rows = iter(rows)
         if rows and self.row_factory:
-            cursor = describing_cursor(tuple(columns)) if isinstance(self.row_factory, type) and issubclass(self.row_factory, Row) else self
+            cursor = describing_cursor(tuple(columns)) if self.row_factory is Row else self
             self._rows = map(functools.partial(self.row_factory, cursor), rows)
         return self.rowcount
 
@@ -252,9 +266,12 @@ class Cursor:
 @functools.lru_cache(maxsize=64)
 def describing_cursor(columns: tuple[str, ...]) -> sqlite3.Cursor:
     """`Row` takes its names only from a cursor of `sqlite3`."""
-    names = ", ".join('NULL AS "{}"'.format(name.replace('"', '""')) for name in columns)
     with contextlib.closing(sqlite3.connect(":memory:")) as connection:
-        return connection.execute(f"SELECT {names} WHERE 0")
+        return connection.execute(describing_query(columns))
+
+
+def describing_query(columns: Iterable[str]) -> str:
+    return f"SELECT {', '.join(f'NULL AS {quote(name)}' for name in columns)} WHERE 0"
 
 
 def bind(statement: Statement, parameters: Parameters) -> list[Value]:

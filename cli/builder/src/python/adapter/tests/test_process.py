@@ -8,6 +8,7 @@ import ssl
 import sys
 
 import certifi
+import fuzz
 import pytest
 from euston_guest.process import certificates, ciphers
 from euston_guest.process.command_line import Run, Serve, UsageError, parse
@@ -43,6 +44,12 @@ def test_no_command_line_causes_another_error():
         line = [rng.choice(["python", "gunicorn", ""]), *rng.choices(words, k=rng.randrange(5))]
         with contextlib.suppress(UsageError):
             assert isinstance(parse(line), (Run, Serve))
+
+
+def test_the_fuzz_target_accepts_random_input():
+    rng, parts = random.Random(0), [*b"INSERT INTO UPDATE OR DELETE FROM RETURNING t ; ' -- /* ( ? :a = -m @SECLEVEL ! \0 \xff \x30".split(), b"\n"]
+    for _ in ROUNDS:
+        fuzz.check(b" ".join(rng.choices(parts, k=rng.randrange(9))))
 
 
 def test_a_header_is_refused_or_stays_one_header():

@@ -12,6 +12,7 @@ STEPS = [
     *("BEGIN", "/* ; */ begin immediate;", "COMMIT", "END", "ROLLBACK", "commit()", "rollback()"),
     *("SAVEPOINT a", 'SAVEPOINT "B"', "RELEASE A", "RELEASE SAVEPOINT b", "ROLLBACK TO a", "ROLLBACK TRANSACTION TO SAVEPOINT b"),
     *("INSERT INTO t (name) VALUES (:name)", "-- :x\nINSERT INTO t (name) VALUES (:name || ';:y' || :name) RETURNING id"),
+    "INSERT OR ROLLBACK INTO t (name) VALUES (:name)",
     *("UPDATE t SET name = name || id WHERE name = :name", "DELETE FROM t WHERE name = @name", "SELECT * FROM t", "SELECT 1; SELECT 2"),
 ]
 

@@ -83,7 +83,18 @@ def patch_pool(module: Any) -> None:
     module.QueuePool._do_get = get_or_open
 
 
+def patch_sentry(module: Any) -> None:
+    """Its transport's worker ignores that it cannot start a thread, and drops the events."""
+
+    def submit(_self: Any, callback: Callable[[], object]) -> bool:
+        call_inline(callback)
+        return True
+
+    module.BackgroundWorker.submit = submit
+
+
 PATCHES = {
+    "sentry_sdk.worker": patch_sentry,
     "asyncio": patch_asyncio,
     "concurrent.futures.thread": patch_thread_pool,
     "anyio.to_thread": patch_to_thread,

@@ -34,7 +34,7 @@ class Loader(machinery.SourceFileLoader):
         if not data.startswith(UNCHECKED):
             return super().get_code(fullname)
         loaded: CodeType = marshal.loads(memoryview(data)[HEADER_BYTES:])
-        _imp._fix_co_filename(loaded, self.path)
+        _imp._fix_co_filename(loaded, self.path)  # type: ignore[attr-defined]
         return loaded
 
 

@@ -23,6 +23,7 @@ DELAY_SECONDS_MAX, DAEMON_DELAY_SECONDS_MAX = 20.0, 5.0
 POSTPONE_SECONDS_MAX = 30.0
 # A wait for a socket, or a thread, that has lasted less than this is expected to end soon.
 SHORT_SECONDS = 1.0
+EXCHANGE_SECONDS_MAX = 5.0
 STEP_SECONDS = 0.05
 ADVICE = "On Euston, a thread cannot pause for code that started before it. Use threading.Timer, an asyncio task or a worker"
 Events = list[tuple[int, int]]
@@ -42,7 +43,9 @@ class Job:
     function: Callable[[], object]
     name = "MainThread"
     is_daemon = is_timer = is_finished = has_failed = False
-    due = started = 0.0
+    due = started = answered = 0.0
+    # Since when it has waited only for sockets.
+    exchanges: float | None = None
     # Its locks and transactions. Code above it could not wait for those.
     held = 0
     # Since when it has delayed the main thread, and another one.
@@ -108,15 +111,16 @@ class Scheduler:
         try:
             while not is_over():
                 pause = self.run_next(wait, awaited)
-                if (left := wait.deadline - monotonic()) <= 0:
-                    return bool(is_over())
-                pause = min(pause, left)
-                if pause and self.job is not MAIN:
+                pause = max(min(pause, wait.deadline - monotonic()), 0)
+                if self.job is not MAIN and (pause or not is_over()):
                     self.pause_thread(wait, pause, poller)
                 elif pause == math.inf and cause is Cause.LOCK and (self.running or not REACTOR.can_interrupt()):
                     raise deadlock()
                 elif pause:
                     REACTOR.wait(pause, poller)
+                if monotonic() >= wait.deadline:
+                    return bool(is_over())
+            self.job.answered = monotonic()
             return True
         finally:
             self.waits.pop()
@@ -168,13 +172,18 @@ class Scheduler:
         main = next(other for other in reversed(self.waits) if other.job is MAIN)
         is_main_ready = bool(self.interruption) or main.is_ready()
         step = None if is_main_ready else main.step
-        # The peer may hold a lock for this thread, such as that of a row.
-        is_exchanging = wait.cause is Cause.SOCKET and now - wait.since < SHORT_SECONDS
+        if wait.cause is not Cause.SOCKET:
+            job.exchanges = None
+        elif job.exchanges is None:
+            job.exchanges = job.answered = now
+        # The peer may hold a lock for this thread, such as that of a row, for which a request would wait.
+        is_exchanging = now - (job.exchanges or -math.inf) < EXCHANGE_SECONDS_MAX and now - job.answered < SHORT_SECONDS
         job.delays_main = (job.delays_main or now) if is_main_ready or (step and job.held) else None
         is_overdue = now - (job.delays_main or now) > (DAEMON_DELAY_SECONDS_MAX if job.is_daemon or step else DELAY_SECONDS_MAX)
         if not is_exchanging:
             self.end_if_stopping(job)
-            is_stuck = wait.cause is Cause.LOCK and wait.deadline == math.inf and not any(one.due < now + SHORT_SECONDS for one in self.pending)
+            is_help_due = len(self.running) < DEPTH_MAX and any(one.due < now + SHORT_SECONDS for one in self.pending)
+            is_stuck = wait.cause is Cause.LOCK and wait.deadline == math.inf and not is_help_due
             if not step and (is_overdue or (is_stuck and (is_main_ready or not self.pending))):
                 self.fail(job, MAIN)
             self.check_threads_beneath(job, is_stuck, now)

@@ -20,6 +20,8 @@ class Local:
     __slots__ = ("__dict__", "__weakref__", "_local_state")
 
     def __new__(cls, /, *args: Any, **options: Any) -> "Local":
+        if (args or options) and cls.__init__ is object.__init__:
+            raise TypeError("Initialization arguments are not supported")
         self = object.__new__(cls)
         own = get_own(self, "__dict__")
         if thread := RUNNING.thread:
@@ -118,7 +120,8 @@ def patch_threading(module: Any) -> None:
     module.Timer.run, module.Timer.cancel = run_timer, cancel_timer
     module.local, module.get_ident, module.current_thread = Local, get_ident, current_thread
     module.get_native_id = get_ident
-    vars(_thread).update(start_new_thread=start_new_thread, _local=Local)
+    module.Thread.native_id = module.Thread.ident
+    vars(_thread).update(start_new_thread=start_new_thread, allocate_lock=locks.Lock, _local=Local)
 
 
 def patch_queue(module: Any) -> None:

@@ -1,0 +1,37 @@
+"""A fuzz target for the guest's parsers. With the package atheris, in the adapter's directory: python -m tests.fuzz -max_total_time=60"""
+
+import contextlib
+import sqlite3
+import sys
+
+from euston import _columns, _sql
+from euston_guest.process import certificates, ciphers, command_line, headers
+
+
+def check(data: bytes) -> None:
+    text = data.decode(errors="replace")
+    with contextlib.suppress(ValueError):
+        certificates.describe(data)
+    with contextlib.suppress(ValueError):
+        assert set(ciphers.select(text)) <= ciphers.SUITES.keys()
+    for program in ("python", "gunicorn"):
+        with contextlib.suppress(command_line.UsageError):
+            command_line.parse([program, *text.split(" ")])
+    name, _, value = text.partition("=")
+    with contextlib.suppress(ValueError):
+        assert headers.parse_headers(headers.format_headers([(name, value)])) == [[name, value.strip(" \t")]]
+    with contextlib.suppress(sqlite3.ProgrammingError):
+        _sql.analyze(text)
+        assert all(statement in text for statement in _sql.split(text))
+        _columns.as_query(text)
+
+
+if __name__ == "__main__":
+    import atheris
+
+    for module in (_columns, _sql, certificates, ciphers, command_line, headers):
+        for function in vars(module).values():
+            if hasattr(function := getattr(function, "__wrapped__", function), "__code__"):
+                atheris.instrument_func(function)
+    atheris.Setup(sys.argv, check)
+    atheris.Fuzz()
