@@ -14,6 +14,8 @@ from .reactor import REACTOR
 
 class AsgiExchange(Exchange):
     has_received = False
+    # The server's set of the exchanges that have sent since it last waited.
+    unsettled: set["AsgiExchange"]
     changed: asyncio.Event | None = None
 
     def notify(self) -> None:
@@ -47,20 +49,25 @@ class AsgiExchange(Exchange):
 
     async def send(self, message: Message) -> None:
         kind = message["type"]
+        self.unsettled.add(self)
         if kind == "http.response.start" and self.head is None:
-            headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in message.get("headers", ())]
-            self.set_head(message["status"], headers)
+            self.set_head(message["status"], message.get("headers", ()))
             return
         if kind != "http.response.body" or self.head is None or self.is_complete:
             raise RuntimeError(f"the ASGI message {kind!r} is not expected here")
         data, is_last = message.get("body", b""), not message.get("more_body")
         if type(data) is not bytes:
             data = bytes(memoryview(data))
+        if is_last and self.flow is OPEN and len(data) <= WRITE_BYTES_MAX and not self.has_ended:
+            self.write(data, True)
+            self.wake()
+            return
         for start in range(0, len(data) or 1, WRITE_BYTES_MAX):
             while self.flow is FULL and not self.has_ended:
                 await self.wait()
             if self.flow is OPEN and not self.has_ended:
                 self.write(data[start : start + WRITE_BYTES_MAX], is_last and start + WRITE_BYTES_MAX >= len(data))
+        self.unsettled.add(self)
         if is_last or self.flow is CANCELLED:
             self.wake()
         if not is_last:
@@ -114,12 +121,9 @@ class Server:
         return True
 
     async def handle(self, exchange: AsgiExchange) -> None:
-        async def send(message: Message) -> None:
-            await exchange.send(message)
-            self.unsettled.add(exchange)
-
+        exchange.unsettled = self.unsettled
         try:
-            await self.app(self.scope(exchange.request), exchange.receive, send)
+            await self.app(self.scope(exchange.request), exchange.receive, exchange.send)
             if not (exchange.is_complete or exchange.flow is CANCELLED):
                 raise RuntimeError("the application returned without completing its response")
         except BaseException:

@@ -56,7 +56,7 @@ class Selector(selectors.PollSelector):
     _fd_to_key: dict[int, selectors.SelectorKey]
     # Starts at most one request, and returns whether the loop has new work.
     accept: Callable[[], bool] | None = None
-    skipped = 0
+    skipped = accepted = 0
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         if timeout == 0 and self.skipped < BUSY_ROUNDS:
@@ -65,6 +65,9 @@ class Selector(selectors.PollSelector):
         self.skipped = 0
         if self.accept and self.accept():
             timeout = 0
+            self.accepted += 1
+            if self.accepted % BUSY_ROUNDS and not (self._fd_to_key or SCHEDULER.pending):
+                return []
         if self._fd_to_key:
             events = super().select(timeout)
         else:
