@@ -26,6 +26,7 @@ PROGRAMS = [
     "import threading as t, queue; q = queue.Queue(); t.Thread(target=lambda: print(q.get())).start(); t.Thread(target=q.put, args=[1]).start()",
     "import asyncio as a, threading as t\nasync def f(): l, e = a.get_running_loop(), a.Event(); t.Thread(target=l.call_soon_threadsafe, args=[e.set]).start(); print(await e.wait())\na.run(f())",
     "import mmap, fcntl\nfrom ctypes import Structure\nclass A(Structure): pass\nprint(isinstance(1, mmap.mmap))",
+    "import tempfile; from django.core.files import locks; locks.lock(tempfile.TemporaryFile(), locks.LOCK_EX); print('locked')",
     "import concurrent.futures as f, threading; l = threading.local(); p = f.ThreadPoolExecutor(1, '', setattr, (l, 'a', 1)); print(p.submit(lambda: l.a).result(), vars(l))",
     "import asyncio as a\nasync def f(): l = a.get_running_loop(); print(await a.to_thread(lambda: a.run_coroutine_threadsafe(a.sleep(0.1, 3), l).result()))\na.run(f())",
     "import asyncio as a\nasync def f(): a.get_running_loop().run_in_executor(None, print, 'not awaited')\na.run(f())",

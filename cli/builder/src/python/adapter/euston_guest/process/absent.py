@@ -13,6 +13,8 @@ from .libraries import STANDARD_LIBRARY
 
 NAMES = set("bz2 ctypes ctypes.util ctypes.wintypes fcntl grp lzma mmap pty pwd resource syslog termios tty _multiprocessing".split())
 IMPORT = dis.opmap["IMPORT_NAME"]
+# The build observes `__import__`.
+MACHINERY = ("importlib", "importlib._bootstrap", "importlib._bootstrap_external", "euston_guest.inputs.spy")
 
 
 class AbsentError(ImportError, NotImplementedError):
@@ -38,9 +40,17 @@ def member(owner: str, name: str) -> Member:
     return Member(f"{owner}.{name}", (Exception,), {})
 
 
-def check_importer(name: str, frame: FrameType) -> None:
+def importer(frame: FrameType) -> FrameType:
+    while frame.f_back and frame.f_globals.get("__name__") in MACHINERY:
+        frame = frame.f_back
+    return frame
+
+
+def check_importer(name: str, caller: FrameType) -> None:
+    frame = importer(caller)
     code, at = frame.f_code, frame.f_lasti
-    if code.co_code[at] == IMPORT and any(entry.start <= at < entry.end for entry in vars(dis)["_parse_exception_table"](code)):
+    is_import = frame is not caller or code.co_code[at] == IMPORT
+    if is_import and any(entry.start <= at < entry.end for entry in vars(dis)["_parse_exception_table"](code)):
         raise ModuleNotFoundError(f"No module named {name!r}", name=name)
 
 
@@ -63,11 +73,8 @@ class Finder:
         own = None if path is not None else PathFinder.find_spec(name)
         if own and own.origin and not own.origin.startswith(STANDARD_LIBRARY):
             return None
-        frame = sys._getframe(1)
-        while frame.f_back and frame.f_code.co_filename.startswith("<frozen importlib._"):
-            frame = frame.f_back
-        check_importer(name, frame)
-        is_probe = frame.f_code.co_name == "find_spec"
+        check_importer(name, sys._getframe(1))
+        is_probe = importer(sys._getframe(1)).f_code.co_name == "find_spec"
         return None if is_probe else ModuleSpec(name, self, is_package=True)  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> Module:

@@ -37,9 +37,6 @@ def after_waiting(name: str) -> Callable[..., Any]:
     return read
 
 
-recv: Callable[..., bytes] = after_waiting("recv")
-
-
 def getsockname(socket: Any) -> Any:
     """libc fails for an unbound socket, and traps after a failed connection."""
     try:

@@ -48,8 +48,13 @@ def resume() -> None:
         zoneinfo.reset_tzpath()
     if filters := os.environ.get("PYTHONWARNINGS"):
         vars(warnings)["_processoptions"](filters.split(","))
+    tzset()
+
+
+def tzset() -> None:
+    """Django calls this for its TIME_ZONE."""
     if os.environ.get("TZ", "") not in UTC:
-        phase.warn("TZ has no effect: local time is UTC. Use zoneinfo for other zones")
+        phase.warn(f"local time, as of datetime.now(), is UTC and not {os.environ['TZ']}. Use zoneinfo or django.utils.timezone for other zones")
 
 
 def exit_code(function: Callable[[], object]) -> int:
@@ -132,7 +137,7 @@ def patch_time(module: Any) -> None:
             block(seconds)
 
     # A built-in function does not become a method in a class.
-    module.sleep = staticmethod(sleep)
+    module.sleep, module.tzset = staticmethod(sleep), tzset
     # WASI has no CPU clock. libc uses the elapsed time instead, but counts it from the build.
     module.process_time, module.process_time_ns = module.monotonic, module.monotonic_ns
 

@@ -1,4 +1,7 @@
-"""The module `_ssl`, on the node's TLS client. The standard library's own `ssl` runs on top of it."""
+"""The module `_ssl`, on the node's TLS client. The standard library's own `ssl` runs on top of it.
+
+It must not import asyncio, which would find no `ssl`.
+"""
 
 import os
 

@@ -3,11 +3,12 @@
 import _socket
 import contextlib
 import weakref
+from socket import socket as PlainSocket
 from typing import Any, NoReturn
 
 from componentize_py_types import Err
 
-from .. import certificates, ciphers, sockets
+from .. import certificates, ciphers
 from . import constants as c
 from .errors import SSLEOFError, SSLError, SSLWantReadError, SSLWantWriteError, SSLZeroReturnError, from_host, unsupported
 
@@ -59,7 +60,7 @@ class SocketTransport:
         self.socket: Any = weakref.ref(socket)
 
     def receive(self, size: int) -> bytes:
-        return sockets.recv(self.socket(), size)
+        return PlainSocket.recv(self.socket(), size)
 
     def send(self, data: bytearray) -> int:
         return _socket.socket.send(self.socket(), data)
