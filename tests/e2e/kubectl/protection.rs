@@ -25,6 +25,12 @@ const PUBLIC: &str = "env.NAME = 'public'";
 const CRASHES: &str = "port = 80\nargs = ['exit', '3']";
 /// `ada:secret`
 const LOGIN: &str = "authorization: Basic YWRhOnNlY3JldA==\r\n";
+const OTHER: &str = "env.NAME = 'other'\ngateway.password-secret = 'other'";
+/// `ada:other`
+const OTHER_LOGIN: &str = "authorization: Basic YWRhOm90aGVy\r\n";
+const OTHER_SECRET: &str =
+    "create secret generic other --from-literal username=ada --from-literal password=other";
+const ALLOW_UPDATES: &str = "delete validatingadmissionpolicybinding frozen";
 const A: &str = "a.localhost";
 const B: &str = "b.localhost";
 
@@ -112,6 +118,22 @@ impl Shop {
             .collect()
     }
 
+    fn refuse_updates(&self, group: &str, resource: &str) {
+        self.session.apply(&format!("
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {{name: frozen}}
+spec:
+  matchConstraints:
+    resourceRules: [{{apiGroups: [{group}], apiVersions: [v1], operations: [UPDATE], resources: [{resource}]}}]
+  validations: [{{expression: request.dryRun, message: {resource} are frozen}}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {{name: frozen}}
+spec: {{policyName: frozen, validationActions: [Deny]}}"));
+    }
+
     fn status(&self) -> String {
         let mut command = Command::new(binary());
         command
@@ -193,15 +215,9 @@ fn only_a_successful_project_or_the_flag_removes_authentication() {
 
 #[test]
 fn a_changed_password_reaches_only_its_own_release() {
-    const OTHER: &str = "env.NAME = 'other'\ngateway.password-secret = 'other'";
-    /// `ada:other`
-    const OTHER_LOGIN: &str = "authorization: Basic YWRhOm90aGVy\r\n";
     let Some(shop) = Shop::start() else { return };
     let (session, gateway) = (&shop.session, shop.gateway);
-    session.prints(
-        "create secret generic other --from-literal username=ada --from-literal password=other",
-        "created",
-    );
+    session.prints(OTHER_SECRET, "created");
     shop.deploy(A, &[PRIVATE]).unwrap();
     shop.is_private(A, "private");
     // Both releases then have ready pods for a while.
@@ -232,6 +248,26 @@ fn a_changed_password_reaches_only_its_own_release() {
     }
     drop(stop);
     client.join().unwrap();
+}
+
+#[test]
+fn a_changed_password_waits_for_the_endpoints_of_its_release() {
+    let Some(shop) = Shop::start() else { return };
+    shop.session.prints(OTHER_SECRET, "created");
+    shop.deploy(A, &[PRIVATE]).unwrap();
+    shop.refuse_updates("discovery.k8s.io", "endpointslices");
+    let deploying = shop.spawn(A, &[OTHER]);
+    shop.session
+        .prints("get events", "endpointslices are frozen");
+    for _ in 0..100 {
+        let response = request(shop.gateway, A, OTHER_LOGIN);
+        assert!(response.contains(" 401 "), "{response}");
+        sleep(Duration::from_millis(20));
+    }
+    shop.is_private(A, "private");
+    shop.session.prints(ALLOW_UPDATES, "deleted");
+    assert!(finish(deploying, "the deployment").status.success());
+    shop.responds(A, OTHER_LOGIN, "Hello, other!");
 }
 
 #[test]
@@ -342,25 +378,12 @@ fn a_release_needs_the_rights_for_what_it_changes() {
 
 #[test]
 fn pods_wait_for_a_protection_that_cannot_be_written() {
-    const POLICY: &str = "
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata: {name: frozen}
-spec:
-  matchConstraints:
-    resourceRules: [{apiGroups: [networking.k8s.io], apiVersions: [v1], operations: [UPDATE], resources: [ingresses]}]
-  validations: [{expression: request.dryRun, message: Ingresses are frozen}]
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata: {name: frozen}
-spec: {policyName: frozen, validationActions: [Deny]}";
     let Some(shop) = Shop::start() else { return };
     shop.deploy(A, &[PUBLIC]).unwrap();
-    shop.session.apply(POLICY);
+    shop.refuse_updates("networking.k8s.io", "ingresses");
     for rolls_back in [true, false] {
         let error = shop.deploy(A, &[PRIVATE]).unwrap_err();
-        assert!(error.contains("Ingresses are frozen"), "{error}");
+        assert!(error.contains("ingresses are frozen"), "{error}");
         assert_eq!(
             shop.session.run("get replicasets -o name").lines().count(),
             1
@@ -372,8 +395,7 @@ spec: {policyName: frozen, validationActions: [Deny]}";
             shop.session.prints("get service shop", "NodePort");
         }
     }
-    shop.session
-        .prints("delete validatingadmissionpolicybinding frozen", "deleted");
+    shop.session.prints(ALLOW_UPDATES, "deleted");
     shop.is_private(A, "private");
 }
 

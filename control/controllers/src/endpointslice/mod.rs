@@ -20,13 +20,14 @@ use euston_client::{
     Api, Delta, EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue, WriteFence, errors,
     reference,
 };
+use euston_release::application;
 use k8s_openapi::api::core::v1::{Node, Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 
 use crate::Shared;
 use crate::error::{Attempt, Error};
-use crate::informers::{BY_NODE, BY_SERVICE, service_value, services_for};
+use crate::informers::{BY_NODE, BY_SERVICE, Informers, service_value, services_for};
 use crate::pods;
 use crate::run::{Reconcile, run_controller};
 use crate::writes;
@@ -185,6 +186,32 @@ fn urgency(delta: &Delta<'_, Pod>) -> Option<bool> {
     (!same).then(|| serves(old) && !serves(new))
 }
 
+/// Whether the slices of an application's Service tell the nodes the authentication of each of its present pods.
+pub(crate) fn lists_private_pods(informers: &Informers, key: &ObjectKey) -> bool {
+    let service = informers.services.get_key(key);
+    let Some(service) = service.filter(|one| application(&one.metadata).is_some()) else {
+        return true;
+    };
+    let (selected, slices) = pods_and_slices(informers, key, &service);
+    private::is_current(&selected, &slices)
+}
+
+fn pods_and_slices(
+    informers: &Informers,
+    key: &ObjectKey,
+    service: &Service,
+) -> (Vec<Arc<Pod>>, Vec<Arc<EndpointSlice>>) {
+    let slices = informers
+        .endpoint_slices
+        .by_index(BY_SERVICE, &service_value(&key.namespace, &key.name));
+    let selected = informers
+        .pods
+        .select(&key.namespace, plan::selector(service), |labels| {
+            plan::selects(service, labels)
+        });
+    (selected, slices)
+}
+
 impl Reconcile for Controller {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Next, Error> {
         let informers = &self.shared.informers;
@@ -196,13 +223,7 @@ impl Reconcile for Controller {
         if let Some(wait) = self.fence.behind(key, informers.endpoint_slices.revision()) {
             return Ok(Next::After(wait));
         }
-        let slices = informers
-            .endpoint_slices
-            .by_index(BY_SERVICE, &service_value(&key.namespace, &key.name));
-        let having = plan::selector(&service);
-        let selected = informers.pods.select(&key.namespace, having, |labels| {
-            plan::selects(&service, labels)
-        });
+        let (selected, slices) = pods_and_slices(informers, key, &service);
         let by_hand = informers.endpoints.get_key(key);
         let mirrored = mirror::plan(&service, by_hand.as_deref(), &slices);
         let zones = |name: &str| {

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use euston_api::labels::ENDPOINT_SLICE_MANAGED_BY;
 use euston_api::release::{PRIVATE, RELEASE};
 use euston_release::{AUTHENTICATION, Exposure, is_private};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::ResourceExt;
 use serde_json::json;
 
+use super::plan::MANAGER;
 use crate::pods;
 
 /// Without pods the slices stay private, because a warm standby may still respond.
@@ -38,6 +41,19 @@ pub(super) fn annotation(selected: &[Arc<Pod>], existing: &[Arc<EndpointSlice>])
         is_mixed.then(|| (key, withheld(&pods)))
     });
     Some(json!(BTreeMap::from_iter(by_key)).to_string())
+}
+
+/// Whether each slice that has the annotation has its present value.
+pub(super) fn is_current(selected: &[Arc<Pod>], existing: &[Arc<EndpointSlice>]) -> bool {
+    let wanted = annotation(selected, existing);
+    let own = existing.iter().filter(|slice| {
+        slice
+            .labels()
+            .get(ENDPOINT_SLICE_MANAGED_BY)
+            .is_some_and(|manager| manager == MANAGER)
+    });
+    own.filter_map(|slice| slice.annotations().get(PRIVATE))
+        .all(|value| Some(value) == wanted.as_ref())
 }
 
 /// `all` has each pod's value of one key, the oldest pod first.

@@ -21,12 +21,14 @@ use serde_json::{Value, json};
 
 pub(crate) use self::stage::Rollout;
 use crate::Shared;
+use crate::endpointslice::lists_private_pods;
 use crate::error::{Attempt, Error, explain};
 
 /// How soon a write that the API server refused is tried again.
 pub(crate) const RETRY: Duration = Duration::from_secs(2);
 /// The time for nodes to apply a new protection. Those of 0.4.0 also withhold private pods until they have it.
 const PROPAGATION: Duration = Duration::from_millis(300);
+const CACHE_POLL: Duration = Duration::from_millis(20);
 
 /// Whether the rollout may go on.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -107,6 +109,9 @@ impl Reconciler<'_> {
         let next = status.objects_at(&step, &objects);
         let (before, after) = (objects.exposure(), next.exposure());
         let was_protected = before.covers(&after) && !before.conflicts_with(&after);
+        if before.conflicts_with(&after) && !self.wait_for_slices().await {
+            return Ok(Outcome::Blocked);
+        }
         let writes = match objects.writes_to(&next) {
             Ok(writes) => writes,
             Err(occupied) => {
@@ -150,6 +155,16 @@ impl Reconciler<'_> {
         status.reach(step, &next);
         self.store(&status).await?;
         Ok(Outcome::Ready)
+    }
+
+    /// Until the slices list the new pods, nodes would send clients with the new authentication to the previous release.
+    async fn wait_for_slices(&self) -> bool {
+        let listed = async {
+            while !lists_private_pods(&self.shared.informers, self.key) {
+                tokio::time::sleep(CACHE_POLL).await;
+            }
+        };
+        tokio::time::timeout(PROPAGATION, listed).await.is_ok()
     }
 
     fn api(&self, kind: Kind) -> Api<DynamicObject> {
