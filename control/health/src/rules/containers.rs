@@ -98,13 +98,51 @@ pub(super) fn check_exits(facts: &Facts, pods: &Pods<'_>, out: &mut Vec<Problem>
     }
 }
 
-/// The line of a termination message that names a panic, or else the last one.
+/// The line of a termination message that names a panic or the last exception, or else the last one.
 fn summary(message: &str) -> String {
     let lines = || message.trim().lines().map(str::trim);
     let mut crash =
         lines().skip_while(|line| !CRASH_MARKERS.iter().any(|mark| line.contains(mark)));
     match (crash.next(), crash.next()) {
         (Some(place), Some(text)) if place.ends_with(':') => format!("{place} {text}"),
-        (first, _) => first.or(lines().next_back()).unwrap_or_default().to_owned(),
+        (first, _) => first
+            .or(lines().rfind(|line| is_exception(line)))
+            .or(lines().next_back())
+            .unwrap_or_default()
+            .to_owned(),
+    }
+}
+
+/// Whether the line starts as Python and Node.js print an exception.
+fn is_exception(line: &str) -> bool {
+    let line = line.strip_prefix("Uncaught ").unwrap_or(line);
+    let class = line.split([':', ' ']).next().unwrap_or_default();
+    line.contains(": ")
+        && (class.ends_with("Error")
+            || class.ends_with("Exception")
+            || class.contains(".exceptions."))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_summary_has_the_cause_and_not_what_follows_it() {
+        for (before, cause, after) in [
+            (
+                "start\n",
+                "TypeError: x is undefined",
+                "\n    at index.js:3",
+            ),
+            ("", "Error [ERR_SOCKET]: closed", "\n    at index.js:3"),
+            (
+                "KeyError: 'A'\n  raise X\n",
+                "django.core.exceptions.ImproperlyConfigured: set A",
+                "\natexit ran",
+            ),
+            ("Error: earlier\n", "panic: nil map", "\ngoroutine 1"),
+            ("Error log is empty\n", "exiting", "\n"),
+        ] {
+            assert_eq!(super::summary(&[before, cause, after].concat()), cause);
+        }
     }
 }
