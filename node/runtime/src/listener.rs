@@ -131,7 +131,7 @@ impl Listener {
         if self.container.is_resident()
             && let Some(ip) = euston_network::source_address(&request)
         {
-            request.extensions_mut().insert(PeerAddress(ip));
+            request.extensions_mut().insert(PeerAddress::from(ip));
         }
         let responding = async {
             match &self.dispatcher {

@@ -33,6 +33,9 @@ fn main() -> io::Result<()> {
         return command(&Vec::from_iter(env::args().skip(1)));
     };
     println!("listening on {port}");
+    if let Ok(index) = env::var("EUSTON_WORKER_INDEX") {
+        println!("worker {index}");
+    }
     let (mut count, tokens) = (0, readiness::subscribe());
     while !stopping.ready() {
         if let Some(request) = server::accept() {

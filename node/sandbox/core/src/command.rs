@@ -24,6 +24,8 @@ use wasmtime_wasi::p3::bindings::CommandPre;
 
 /// Tells a garbage collector how much memory its guest may use.
 const MEMORY_LIMIT_VARIABLE: &str = "EUSTON_MEMORY_LIMIT";
+/// Lets the workers of a container report different process IDs.
+const WORKER_INDEX_VARIABLE: &str = "EUSTON_WORKER_INDEX";
 
 /// Pool slots, held while the command runs.
 pub(crate) type Permits = [SlotPermit; 2];
@@ -133,6 +135,9 @@ fn configure(store: &mut Store<Guest>, shared: &Arc<Shared>) {
     let mut share = u64::MAX;
     if let Some(resident) = shared.resident.clone() {
         share = shared.memory.limit() / resident.spec.workers.get() as u64;
+        if let Some(index) = resident.take_index() {
+            Arc::make_mut(&mut guest.program).set_default(WORKER_INDEX_VARIABLE, index.to_string());
+        }
         let notifier = guest.readiness.get_or_insert_default().notifier.clone();
         guest.worker = Some(Box::new(Worker::new(
             Arc::clone(shared),

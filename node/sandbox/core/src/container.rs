@@ -37,6 +37,8 @@ use tokio_util::task::TaskTracker;
 
 /// The end of a grace period that a resident container keeps for its shutdown handlers, unless that is more than half.
 const SHUTDOWN_TIME: Duration = Duration::from_secs(10);
+/// For the cleanup of a command after Ctrl-C.
+const INTERRUPT_TIME: Duration = Duration::from_secs(5);
 
 /// What a container uses, now and since it started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -396,10 +398,27 @@ impl Container {
         self.shared.end(Exit::stopped(CODE_KILLED, "killed"));
     }
 
-    /// Ends the container at once as Ctrl-C ends a program, with code 130. Does not wait.
+    /// Ends the container as Ctrl-C ends a program, with code 130. Does not wait.
+    ///
+    /// A command that [handles the stop signal](Self::handles_stop) gets that first, and a few seconds to exit. A second call ends it.
     pub fn interrupt(&self) {
-        self.shared
-            .end(Exit::stopped(CODE_INTERRUPTED, "interrupted"));
+        let (shared, exit) = (
+            Arc::clone(&self.shared),
+            Exit::stopped(CODE_INTERRUPTED, "interrupted"),
+        );
+        let process = shared.process.as_ref();
+        if !process.is_some_and(|process| !process.is_stopping() && process.signal_stop()) {
+            return shared.end(exit);
+        }
+        self.shared.host.spawn(async move {
+            if shared
+                .unless_killed(tokio::time::sleep(INTERRUPT_TIME))
+                .await
+                .is_some()
+            {
+                shared.end(exit);
+            }
+        });
     }
 
     /// Handles a request. Returns when the response's head is there; its body

@@ -50,6 +50,20 @@ async fn only_a_subscribed_command_gets_the_grace_period() {
 }
 
 #[tokio::test]
+async fn a_subscribed_command_can_clean_up_after_ctrl_c() {
+    let image = example("daemon").await.expect("the guest");
+    for (on_stop, code) in [("42", 42), ("ignore", 130), ("unsubscribe", 130)] {
+        let output = Arc::new(Recorder::default());
+        let mut spec = spec(&image, Entry::Command, &output);
+        (spec.args, spec.env) = (args("idle"), vec![("ON_STOP".into(), on_stop.into())]);
+        let container = start(spec).await;
+        output.printed("limit").await;
+        container.interrupt();
+        assert_eq!(ended(&container).await.code, code, "{on_stop}");
+    }
+}
+
+#[tokio::test]
 async fn watching_a_clock_traps_with_the_reason() {
     let Some(image) = example("daemon").await else {
         return;

@@ -78,7 +78,12 @@ async fn workers_share_a_queue_and_each_gets_the_stop_signal() {
     assert_eq!(server.get("/").await.unwrap(), "four");
     held.abort();
     server.container.stop(LONG).await;
-    assert_eq!(server.output.stdout().matches("stopping").count(), 3);
+    let printed = server.output.stdout();
+    assert_eq!(printed.matches("stopping").count(), 3);
+    assert!(
+        (0..3).all(|index| printed.contains(&format!("worker {index}"))),
+        "{printed}"
+    );
 }
 
 #[tokio::test]

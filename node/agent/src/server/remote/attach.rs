@@ -50,7 +50,8 @@ pub(super) async fn run(mut session: CommandSession, live: LiveContainer, tap: T
 async fn finish(session: CommandSession, live: &LiveContainer, tty: bool) {
     live.application.kill();
     let exit = live.application.wait().await;
-    if !exit.message.is_empty() {
+    // The cause of any other end is in the output already.
+    if exit.reason == euston_sandbox::ExitReason::Stopped && !exit.message.is_empty() {
         let message = Pipe::default();
         message.offer(StdStream::Stderr, format!("{}\n", exit.message).as_bytes());
         message.close();

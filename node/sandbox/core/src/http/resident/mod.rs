@@ -37,7 +37,13 @@ const REACTION_TIME: Duration = Duration::from_secs(1);
 
 /// The request extension with the client's address.
 #[derive(Debug, Clone, Copy)]
-pub struct PeerAddress(pub IpAddr);
+pub struct PeerAddress(IpAddr);
+
+impl From<IpAddr> for PeerAddress {
+    fn from(ip: IpAddr) -> Self {
+        Self(ip)
+    }
+}
 
 /// The settings of a container whose image [is resident](crate::ImageInfo::is_resident).
 #[derive(Debug, Clone, Copy)]
@@ -65,6 +71,7 @@ pub(crate) struct Resident {
     state: Mutex<State>,
     /// Workers that have not called `listen`.
     starting: AtomicUsize,
+    next_index: AtomicUsize,
     /// The exits of workers so far.
     exits: Mutex<Vec<Exit>>,
     earlier_deadline: Notify,
@@ -79,9 +86,15 @@ impl Resident {
             sandboxes,
             state: Mutex::default(),
             starting: spec.workers.get().into(),
+            next_index: AtomicUsize::default(),
             exits: Mutex::default(),
             earlier_deadline: Notify::new(),
         })
+    }
+
+    /// A different number for each worker; `None` if there is only one.
+    pub(crate) fn take_index(&self) -> Option<usize> {
+        (self.spec.workers.get() > 1).then(|| self.next_index.fetch_add(1, Ordering::Relaxed))
     }
 
     pub(crate) fn is_starting(&self) -> bool {
