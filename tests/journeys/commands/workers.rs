@@ -1,12 +1,12 @@
 //! `[[workers]]`
 
 use euston_tests::wait::until;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{DEPLOYMENTS, SERVER, no_command_remains, with_input, write_project};
 use crate::deploy::{euston, stdout};
 use crate::harness::cluster::Cluster;
-use crate::harness::events::{get, until_object};
+use crate::harness::events::{get, try_apply, until_object};
 use crate::harness::site::assert_fails;
 
 #[tokio::test]
@@ -29,6 +29,14 @@ async fn a_worker_follows_the_releases_of_its_application() {
     stdout(&cluster, "deploy");
     let status = stdout(&cluster, "app status");
     assert!(status.contains("shop-mail   Ready    2/2"), "{status}");
+    for (label, is_accepted) in [("euston.dev/deploy", false), ("app", true)] {
+        let policy = json!({
+            "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"namespace": "default", "name": "shop"},
+            "spec": {"podSelector": {"matchLabels": {label: "shop"}}, "policyTypes": ["Egress"]},
+        });
+        let applied = try_apply(&client, policy).await;
+        assert_eq!(applied.is_ok(), is_accepted, "{applied:?}");
+    }
     let first = spec().await;
     let container = &first["template"]["spec"]["containers"][0];
     assert!(
@@ -102,4 +110,26 @@ async fn a_rollback_applies_a_secret_that_changed_during_a_failed_release() {
             "{name}"
         );
     }
+
+    // `kubectl rollout undo` and the rollout check restore the template as it was.
+    let path = format!("{DEPLOYMENTS}/shop");
+    let changed_at = |template: &Value| {
+        template["metadata"]["annotations"]["euston.dev/config-changed-at"].clone()
+    };
+    let working = get(&client, &path).await["spec"]["template"].take();
+    let has_restarted = |now: &Value| changed_at(&now["spec"]["template"]) != changed_at(&working);
+    assert_fails(&euston(&cluster, "deploy -- unknown"), "exit code 1");
+    with_input(&cluster, "secret set KEY", b"three");
+    until_object(&client, &path, |now| {
+        has_restarted(now) && now["status"]["observedGeneration"] == now["metadata"]["generation"]
+    })
+    .await;
+    let undo = json!([{"op": "replace", "path": "/spec/template", "value": working}]);
+    let undo = http::Request::patch(&path)
+        .header("content-type", "application/json-patch+json")
+        .body(undo.to_string().into_bytes());
+    assert!(!has_restarted(
+        &client.request(undo.unwrap()).await.unwrap()
+    ));
+    until_object(&client, &format!("{path}-mail"), has_restarted).await;
 }

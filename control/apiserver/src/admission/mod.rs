@@ -29,6 +29,7 @@ mod signing;
 mod tolerations;
 mod volume_resize;
 mod webhooks;
+mod worker_policies;
 mod workload_policies;
 
 #[cfg(test)]
@@ -152,6 +153,7 @@ pub fn plugins(
         services: Lookup::new(cache("", "services")?),
         ingresses: Lookup::new(cache("networking.k8s.io", "ingresses")?),
     };
+    let workers = worker_policies::WorkerPolicies(Lookup::new(cache("apps", "deployments")?));
     let cache = |group: &str, plural: &str| {
         // With several servers, a decision based on any other kind could use stale data.
         debug_assert!(
@@ -169,6 +171,7 @@ pub fn plugins(
             access: access.clone(),
         }),
         Box::new(releases),
+        Box::new(workers),
         Box::new(service_account::ServiceAccounts {
             accounts: Lookup::new(cache("", "serviceaccounts")?),
         }),

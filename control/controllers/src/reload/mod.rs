@@ -5,6 +5,7 @@
 //! own controller rolls it out.
 
 mod kinds;
+mod missed;
 mod plan;
 
 use std::sync::Arc;
@@ -145,6 +146,23 @@ impl<W: Workload> Reconcile for Controller<W> {
             .unwrap_or_default();
         let changed = changed(&before, &now);
         if before == now && noted.is_some() {
+            if let Some(time) = missed::restart(&self.shared.informers, meta, workload.template()) {
+                self.patch(
+                    key,
+                    meta,
+                    json!({}),
+                    Some(json!({ CONFIG_CHANGED_AT: time })),
+                )
+                .await?;
+                let message =
+                    "Restarting pods, since a ConfigMap or Secret changed before the rollback";
+                self.recorder.event(
+                    &reference(&*workload),
+                    EventType::Normal,
+                    "ConfigChanged",
+                    message.to_owned(),
+                );
+            }
             return Ok(Next::Done);
         }
         let seen = json!({ CONFIG_SEEN: json!(now).to_string() });
