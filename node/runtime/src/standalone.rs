@@ -1,5 +1,5 @@
 //! A component without a manifest. Only its capabilities restrict it: it has the container's environment and directories,
-//! every `SPIN_VARIABLE_*`, the pod's buckets, the default SQLite database, and the servers that NetworkPolicies allow.
+//! every `SPIN_VARIABLE_*`, the pod's buckets, its SQLite databases, and the servers that NetworkPolicies allow.
 
 use crate::backends::{BackendFactory, Backends};
 use crate::config::Process;
@@ -7,6 +7,7 @@ use crate::error::ConfigResult;
 use crate::host::resources::PodResources;
 use crate::image::ApplicationImage;
 use crate::plan::{ApplicationPlan, ComponentPlan};
+use euston_data::names::Bindings;
 use euston_interfaces::{Provider, uses};
 use euston_sandbox::databases::{Databases, SqliteServices};
 use euston_sandbox::llm::Llm;
@@ -14,6 +15,7 @@ use euston_sandbox::messaging::Messaging;
 use euston_sandbox::sockets::Sockets;
 use euston_sandbox::{Blobstore, KeyValue, Mount, OutboundHttp};
 use euston_spin::RuntimeConfig;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const VARIABLE_PREFIX: &str = "SPIN_VARIABLE_";
@@ -91,8 +93,13 @@ impl BackendFactory for Factory<'_> {
         {
             return Ok(None);
         }
-        let path = RuntimeConfig::default().database_path(DEFAULT_DATABASE);
-        let labels = [(DEFAULT_DATABASE, path)];
+        let named = self
+            .resources
+            .bindings
+            .iter()
+            .flat_map(Bindings::sqlite_labels);
+        let labels = BTreeSet::from_iter(named.chain([DEFAULT_DATABASE])).into_iter();
+        let labels = labels.map(|label| (label, RuntimeConfig::default().database_path(label)));
         let databases = (self.resources).databases(
             Arc::new(|_, _, _| true),
             labels,

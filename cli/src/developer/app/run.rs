@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
+use euston_api::release::ATTACHED;
 use euston_release::commands;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
@@ -22,8 +23,6 @@ use crate::developer::deploy::command_job::{self, CommandJob, Exit, RUN};
 use crate::developer::deploy::json::{number, text};
 use crate::developer::deploy::{Target, versions};
 
-/// On a pod: the container whose output waits for this client, and which ends with its connection.
-const ATTACHED: &str = "euston.dev/attached";
 /// The Job's deadline stays this far ahead while this process lives. It ends a pod that never had the connection.
 const LEASE: Duration = Duration::from_secs(120);
 const RENEWAL: Duration = Duration::from_secs(20);

@@ -14,7 +14,7 @@ use crate::common::output;
 
 /// Values of the label [`COMMAND`].
 pub(crate) const RUN: &str = "run";
-pub(super) const RELEASE: &str = "release";
+pub(super) const RELEASE: &str = euston_api::release::RELEASE_COMMAND_LABEL;
 /// The time for reading the result of a finished Job.
 const TTL_SECONDS: u32 = 30;
 const DELETE_TIMEOUT: Duration = Duration::from_secs(10);

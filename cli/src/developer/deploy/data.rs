@@ -1,6 +1,6 @@
 //! Decides where a guest's SQLite databases and blobs are kept, and which databases its SQL addresses. No I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
@@ -67,6 +67,8 @@ impl Script {
     }
 }
 
+const SQLITE_FILES: &str = "stores.sqlite-files";
+
 /// Scripts in order, by the name of their database.
 pub(super) type Migrations = BTreeMap<String, Vec<Script>>;
 
@@ -76,6 +78,7 @@ pub(super) struct Data {
     pub(super) annotations: BTreeMap<String, String>,
     pub(super) migrations: Migrations,
     pub(super) warnings: Vec<String>,
+    has_sqlite_files: bool,
 }
 
 impl Data {
@@ -121,6 +124,17 @@ impl Data {
             check("--database", label)?;
             shared.push(format!("{label}={name}"));
         }
+        for label in BTreeSet::from_iter(args.sqlite_files().into_values()) {
+            check(SQLITE_FILES, label)?;
+            data.has_sqlite_files = true;
+            // A component without a manifest has only the default database and those that are listed.
+            if label != DEFAULT_LABEL && args.database.iter().all(|(other, _)| other != label) {
+                let own = [(APPLICATION_ANNOTATION.to_owned(), application.to_owned())];
+                shared.extend(
+                    Bindings::of(&own.into())?.map(|own| format!("{label}={}", own.sqlite(label))),
+                );
+            }
+        }
         if !shared.is_empty() {
             annotate(SHARED_ANNOTATION, &shared.join(","));
         }
@@ -162,6 +176,7 @@ impl Data {
         if let Some(script) = self.migrations.values().flatten().next() {
             bail!("cannot use {}: {why}", script.setting());
         }
+        ensure!(!self.has_sqlite_files, "cannot use {SQLITE_FILES}: {why}");
         let is_shared = self.annotations.contains_key(SHARED_ANNOTATION);
         ensure!(!is_shared, "cannot use --database: {why}");
         Ok(format!(
@@ -181,6 +196,7 @@ fn remedy(args: &DeployArgs, flag: &str, label: &str) -> String {
             format!("`{label}` in `databases`")
         }
         ("--sqlite" | "--database", _) => return "Remove the flag".to_owned(),
+        (SQLITE_FILES, _) => "`sqlite-files`".to_owned(),
         (_, [(_, directory)]) if label == DEFAULT_LABEL => {
             format!("the line `migrations = {directory:?}`")
         }
@@ -219,6 +235,33 @@ mod tests {
             }
         });
         Data::new(&args, "shop", &stores, scripts.collect())
+    }
+
+    #[test]
+    fn each_sqlite_file_gets_a_replicated_database() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = "edition = 2\nbuild = { adapter = 'python', entry = 'a' }\nstores.sqlite-files = { 'a.db' = 'default', 'b.db' = 'logs' }";
+        std::fs::write(dir.path().join(FILE), file).unwrap();
+        let stores = ["default", "logs"].map(|label| Store {
+            label: label.to_owned(),
+            path: format!("/.spin/{label}"),
+        });
+        for (flags, expected) in [
+            ("", "logs=shop.logs"),
+            ("--database logs=audit", "logs=audit"),
+        ] {
+            let mut args = DeployArgs::parse_flags(flags.split_whitespace()).unwrap();
+            args.path = dir.path().to_owned();
+            let data =
+                Data::new(&args.with_project().unwrap(), "shop", &stores, Vec::new()).unwrap();
+            assert_eq!(data.annotations[SHARED_ANNOTATION], expected);
+            assert!(
+                data.fall_back("old")
+                    .unwrap_err()
+                    .to_string()
+                    .contains(SQLITE_FILES)
+            );
+        }
     }
 
     #[test]

@@ -28,6 +28,8 @@ pub(super) const CONFIG_KEY: &str = "runtime-config.toml";
 pub(super) const SINK: &str = "K_SINK";
 /// By convention, the port on which a server listens.
 const PORT: &str = "PORT";
+/// Tells an adapter the content of `stores.sqlite-files`, in JSON.
+const SQLITE_FILES: &str = "EUSTON_SQLITE_FILES";
 
 /// The contents of the files that the settings name.
 pub(super) struct Inputs {
@@ -151,6 +153,7 @@ impl Plan {
             plan.warnings.extend(process_mode::warnings(args));
         }
         plan.set_port_variable(args);
+        plan.set_sqlite_variable(args);
         plan.set_commands(args, guest)?;
         plan = plan.in_namespace(args.namespace.as_deref().unwrap_or("default"));
         let mut stores = Vec::new();
@@ -173,7 +176,12 @@ impl Plan {
             plan.buckets.insert(DEFAULT_BUCKET.to_owned());
             plan.buckets.extend(args.bucket.iter().cloned());
             if uses(imports, Provider::Sqlite) {
-                stores.push(database(&RuntimeConfig::default(), DEFAULT_LABEL));
+                let labels = args.sqlite_files().into_values().chain([DEFAULT_LABEL]);
+                stores.extend(
+                    BTreeSet::from_iter(labels)
+                        .into_iter()
+                        .map(|label| database(&RuntimeConfig::default(), label)),
+                );
             }
         }
         plan.uses_buckets = !plan.buckets.is_empty()
@@ -199,11 +207,7 @@ impl Plan {
         };
         self.release_command.clone_from(&file.release);
         for one in file.workers.iter().cloned() {
-            let worker = Worker {
-                name: one.name,
-                args: one.args,
-                replicas: one.replicas,
-            };
+            let worker = Worker::new(one.name, one.args, one.replicas);
             let name = worker.deployment_name(&self.name);
             values::name(&name).map_err(|why| anyhow!("the worker {name}: {why}"))?;
             self.workers.push(worker);
@@ -233,6 +237,14 @@ impl Plan {
         {
             let value = Setting::Plain(port.to_string());
             self.env.entry(PORT.to_owned()).or_insert(value);
+        }
+    }
+
+    fn set_sqlite_variable(&mut self, args: &DeployArgs) {
+        let files = args.sqlite_files();
+        if !files.is_empty() {
+            let value = Setting::Plain(serde_json::json!(files).to_string());
+            self.env.insert(SQLITE_FILES.to_owned(), value);
         }
     }
 

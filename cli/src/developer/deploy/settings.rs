@@ -100,8 +100,11 @@ impl DeployArgs {
         });
         self.sqlite = scripts.chain(self.sqlite).collect();
         ensure!(
-            !self.local_data || (self.sqlite.is_empty() && self.database.is_empty()),
-            "local data cannot be combined with SQL scripts or shared databases; see [stores] in {FILE}"
+            !self.local_data
+                || (self.sqlite.is_empty()
+                    && self.database.is_empty()
+                    && project.file.sqlite_files.is_empty()),
+            "local data cannot be combined with SQL scripts, SQLite files or shared databases; see [stores] in {FILE}"
         );
         self.project = Some(project);
         if process_mode::of(&self) == Some(Mode::Process) {
@@ -109,6 +112,15 @@ impl DeployArgs {
             process_mode::check(&self, true)?;
         }
         Ok(self)
+    }
+
+    /// The label of the database that takes each file's place.
+    pub(super) fn sqlite_files(&self) -> std::collections::BTreeMap<&str, &str> {
+        let files = self
+            .project
+            .iter()
+            .flat_map(|project| &project.file.sqlite_files);
+        files.map(|(path, label)| (&**path, &**label)).collect()
     }
 
     /// The kubeconfig context that the project names.

@@ -18,6 +18,15 @@ pub const DELIVERY_PATHS: &str = "euston.dev/delivery-paths";
 /// Annotation on the EndpointSlices of an application while it has a pod of a release with authentication. Nodes then send it no
 /// request from its node port, or from its own Ingress if that has no restriction.
 pub const PRIVATE: &str = "euston.dev/private";
+/// Label of a pod that runs another command of a release, and that no Service selects. Its value is the name of a worker's
+/// Deployment, `run` or [`RELEASE_COMMAND_LABEL`].
+pub const COMMAND: &str = "euston.dev/command";
+/// The value of [`COMMAND`] for the command that precedes a rollout.
+pub const RELEASE_COMMAND_LABEL: &str = "release";
+/// Annotation on a pod: the container whose output waits for one attached client, and which ends with that connection.
+pub const ATTACHED: &str = "euston.dev/attached";
+/// Annotation on a pod: the number of a resident guest's sandboxes.
+pub const SANDBOX_WORKERS: &str = "euston.dev/workers";
 /// A pod's condition while an MQTT or Redis trigger has no connection. Its message is the cause.
 pub const DISCONNECTED: &str = "TriggerDisconnected";
 

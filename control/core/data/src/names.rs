@@ -159,6 +159,14 @@ impl Bindings {
         self.shared.values().map(String::as_str)
     }
 
+    /// The labels of the SQLite databases in [`SHARED_ANNOTATION`].
+    pub fn sqlite_labels(&self) -> impl Iterator<Item = &str> {
+        self.shared
+            .keys()
+            .map(String::as_str)
+            .filter(|label| *label != BLOBSTORE_LABEL)
+    }
+
     /// Whether the pod may use the database `name` of its namespace.
     pub fn allows(&self, name: &str) -> bool {
         application_of(name) == Some(&self.application) || self.shared().any(|known| known == name)

@@ -146,17 +146,23 @@ pub(crate) mod tests {
         let file = crate::Settings::parse(example()).unwrap();
         let fields = format!("{file:#?}");
         let is_unset = |line: &&str| line.ends_with(": None,") || line.ends_with(": [],");
-        let unset = Vec::from_iter(fields.lines().filter(is_unset).map(str::trim));
+        let unset = Vec::from_iter(
+            fields
+                .lines()
+                .filter(is_unset)
+                .filter_map(|line| line.trim().split(':').next()),
+        );
         // Keys replace the edition's three defaults, and the others exclude `source`.
         let expected = [
             "sandbox_requests",
             "bucket_scope",
             "protocol",
+            "sqlite_files",
             "adapter",
             "entry",
             "mode",
         ];
-        assert_eq!(unset, expected.map(|field| format!("{field}: None,")));
+        assert_eq!(unset, expected);
         assert_eq!(file.volumes, [("shop-data".to_owned(), "/data".to_owned())]);
         assert!(file.env.contains(&("WORKERS".to_owned(), "4".to_owned())));
         let secrets = file.secrets.iter();

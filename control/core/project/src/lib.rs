@@ -28,6 +28,7 @@ mod reader;
 mod sandbox;
 mod settings;
 mod spin;
+mod sqlite_files;
 pub mod values;
 
 pub use commands::{ReleaseCommand, Worker};

@@ -15,7 +15,7 @@ use crate::image::ImageConfig;
 use crate::protocol::Protocol;
 use crate::reader::{self, Invalid, Reader};
 use crate::sandbox::{self, Mode, Sandbox};
-use crate::values;
+use crate::{sqlite_files, values};
 
 /// The annotations that the keys of subscriptions or schedules set, by the name of each.
 pub(crate) type Annotations = BTreeMap<String, BTreeMap<String, String>>;
@@ -31,6 +31,8 @@ pub struct Settings {
     pub defaults: Defaults,
     /// Labels of databases, and their directories.
     pub migrations: Vec<(String, PathBuf)>,
+    /// Paths of SQLite files, and the labels of the databases that take their place.
+    pub sqlite_files: Vec<(String, String)>,
     pub adapter: Option<Adapter>,
     /// Set if `adapter` is.
     pub entry: Option<String>,
@@ -86,6 +88,7 @@ impl Settings {
             edition,
             defaults: Defaults::read(&mut keys, edition, adapter)?,
             migrations: migrations(&mut keys)?,
+            sqlite_files: keys.entries(sqlite_files::KEY, sqlite_files::entry)?,
             adapter,
             entry: keys.string("build.entry", values::nonempty)?,
             files: keys.entries("files", content::file)?,
@@ -123,6 +126,12 @@ impl Settings {
         settings.check_content(&mut keys)?;
         keys.require("release", settings.release.is_some(), "requires `command`")?;
         sandbox::check_combinations(&mut keys, adapter, settings.mode(), settings.worker)?;
+        sqlite_files::check_combinations(
+            &mut keys,
+            &settings.sqlite_files,
+            settings.mode(),
+            settings.local_data,
+        )?;
         Ok(settings)
     }
 

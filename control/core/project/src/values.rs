@@ -45,7 +45,7 @@ pub struct SecretReference {
     pub key: String,
 }
 
-fn checked(text: &str, check: fn(&str) -> names::Problems) -> Result<String, String> {
+pub(crate) fn checked(text: &str, check: fn(&str) -> names::Problems) -> Result<String, String> {
     let problem = check(text).into_iter().next();
     problem.map_or(Ok(text.to_owned()), Err)
 }

@@ -1,19 +1,16 @@
 //! The pods that run other commands with a release's image, settings and data.
 
 use euston_api::release::{APPLICATION, DELIVERY_PATHS, EVENTS, RELEASE};
+pub use euston_api::release::{COMMAND, SANDBOX_WORKERS};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// Label of such a pod, which no Service selects. Its value is the name of a worker's Deployment, `run` or `release`.
-pub const COMMAND: &str = "euston.dev/command";
 /// On a release: its [`Worker`]s, in JSON.
 pub const NAMED_WORKERS: &str = "euston.dev/named-workers";
 /// On a release: the command that succeeded before its rollout, in JSON.
 pub const RELEASE_COMMAND: &str = "euston.dev/release-command";
 /// On a worker's Deployment: the application's ReplicaSet from which it was derived.
 pub const DERIVED_FROM: &str = "euston.dev/derived-from";
-/// On a pod: the number of a resident guest's sandboxes.
-pub const SANDBOX_WORKERS: &str = "euston.dev/workers";
 /// A command without a port is ready at once, so one that fails at its start would replace the previous release.
 pub const READY_SECONDS: u32 = 3;
 const WORKERS_MAX: usize = 32;
@@ -76,6 +73,7 @@ pub fn template(release: &Value, application: &str, label: &str, args: &[String]
 /// A command that keeps running beside the application.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Worker {
     pub name: String,
     pub args: Vec<String>,
@@ -87,6 +85,14 @@ pub struct Worker {
 pub struct InvalidWorkers(String);
 
 impl Worker {
+    pub fn new(name: String, args: Vec<String>, replicas: i32) -> Self {
+        Self {
+            name,
+            args,
+            replicas,
+        }
+    }
+
     /// Those that a pod template declares.
     ///
     /// # Errors

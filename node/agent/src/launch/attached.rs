@@ -1,26 +1,38 @@
-//! Containers that run for one attached client, as under `euston app run`.
+//! Commands that start at most once: those of `euston app run`, and release commands.
 
+use euston_api::release::{ATTACHED, COMMAND, RELEASE_COMMAND_LABEL};
 use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
 
-/// On a pod: the name of that container.
-const ATTACHED: &str = "euston.dev/attached";
-
-/// Whether this is such a container. `attempt` counts its earlier starts.
+/// Whether the container runs for one attached client. `attempt` counts its earlier starts.
 ///
 /// # Errors
-/// If it is one, and must not start.
+/// If it must not start.
 pub(super) fn check(
     pod: &Pod,
     container: &str,
     is_command: bool,
     attempt: i32,
 ) -> Result<bool, String> {
-    let named = pod
-        .metadata
-        .annotations
-        .as_ref()
-        .and_then(|all| all.get(ATTACHED));
-    if named.is_none_or(|name| name != container) {
+    let is_release_command = pod
+        .labels()
+        .get(COMMAND)
+        .is_some_and(|label| label == RELEASE_COMMAND_LABEL)
+        && pod
+            .spec
+            .iter()
+            .flat_map(|spec| &spec.containers)
+            .any(|one| one.name == container);
+    if is_release_command && attempt > 0 {
+        Err(
+            "the command was interrupted by a restart of its node, and does not start again"
+                .to_owned(),
+        )
+    } else if pod
+        .annotations()
+        .get(ATTACHED)
+        .is_none_or(|name| name != container)
+    {
         Ok(false)
     } else if !is_command {
         Err("the image is a handler or a site, which runs no commands; Python and TypeScript need process mode".to_owned())

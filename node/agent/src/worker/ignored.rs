@@ -2,7 +2,7 @@
 
 use super::Worker;
 use crate::pod::desired::Role;
-use euston_api::release::DELIVERY_PATHS;
+use euston_api::release::{DELIVERY_PATHS, SANDBOX_WORKERS};
 use euston_api::scaling::{REQUESTS_AT_ONCE, SANDBOX_REQUESTS};
 use euston_client::EventType;
 use euston_runtime::Application;
@@ -51,7 +51,7 @@ fn warning(key: &str, programs: &[Program]) -> Option<String> {
             &[Handler],
             "has no effect on a program that keeps running between requests",
         ),
-        "euston.dev/workers" => (
+        SANDBOX_WORKERS => (
             &[Resident],
             "applies only to a server in process mode; add replicas instead",
         ),
@@ -100,7 +100,7 @@ mod tests {
                 [false, false, true, false],
             ),
             (SANDBOX_REQUESTS, [false, true, true, false]),
-            ("euston.dev/workers", [true, false, true, true]),
+            (SANDBOX_WORKERS, [true, false, true, true]),
             ("euston.dev/keyvalue", [false; 4]),
         ] {
             assert_eq!(pods.map(|pod| warning(key, pod).is_some()), expect, "{key}");

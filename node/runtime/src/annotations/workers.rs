@@ -1,9 +1,9 @@
 //! The annotation with the number of a resident container's sandboxes.
 
+use euston_api::release::SANDBOX_WORKERS as WORKERS;
 use k8s_openapi::api::core::v1::Pod;
 use std::num::NonZeroUsize;
 
-const WORKERS: &str = "euston.dev/workers";
 const WORKERS_MAX: usize = 32;
 
 /// # Errors
