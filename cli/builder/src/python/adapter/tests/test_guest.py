@@ -1,6 +1,5 @@
 import asyncio
 import contextvars
-import hashlib
 import http.client
 import io
 import random
@@ -11,7 +10,6 @@ import pytest
 from euston_guest import application, wire
 from euston_guest.asgi import AsgiServer
 from euston_guest.loop import REQUEST, SharedLoop, call_inline, run_blocking
-from euston_guest.pbkdf2 import pbkdf2_hmac
 from euston_guest.wsgi import MEMORY_BYTES_MAX, WsgiServer
 
 
@@ -130,8 +128,3 @@ def test_messages_survive_the_way_through_http_client(seed):
     assert (method, target, dict(headers)[b"x-a"], body) == ("PUT", "/x?y", b"1: 2", content)
     answer = connection.getresponse()
     assert (answer.status, answer.getheader("a"), answer.read()) == (299, "b", content)
-
-
-@pytest.mark.parametrize("arguments", [("sha1", b"", b"", 1), ("sha256", b"p" * 65, b"salt", 3, 70), ("sha512", b"p" * 128, b"salt", 50, 5)])
-def test_pbkdf2_agrees_with_openssl(arguments):
-    assert pbkdf2_hmac(*arguments) == hashlib.pbkdf2_hmac(*arguments)

@@ -3,25 +3,21 @@
 import re
 from typing import Any
 
-from ..pbkdf2 import pbkdf2_hmac
+from .. import kdf
 
 # An SPKI or a certificate with the identifier of RSA, DSA, ECDSA or an Edwards curve, or the start of a PKCS #1 key.
 DER_KEY = re.compile(rb"\x30.{1,3}\x30.*\x06([\x07\x09]\x2a\x86\x48|\x03\x2b\x65[\x6e-\x71])|\x30(\x81.|\x82..)\x02(\x81.|\x82..)\x00", re.DOTALL)
 
 
 def patch_hashlib(module: Any) -> None:
-    module.pbkdf2_hmac = pbkdf2_hmac
-
-
-def patch_werkzeug(module: Any) -> None:
-    """Its default method is scrypt, which needs OpenSSL. A hash names its method, so any Werkzeug can check these."""
-    generate = module.generate_password_hash
-    generate.__defaults__ = tuple("pbkdf2" if value == "scrypt" else value for value in generate.__defaults__)
+    module.pbkdf2_hmac, module.scrypt = kdf.pbkdf2_hmac, kdf.scrypt
+    module.__all__ += ("pbkdf2_hmac", "scrypt")
 
 
 def patch_jwt(module: Any) -> None:
-    """PyJWT refuses a DER public key as an HMAC secret only with the package cryptography, which is native."""
-    module.HMACAlgorithm._is_der_key = staticmethod(lambda key: bool(DER_KEY.match(key)))
+    """PyJWT refuses a DER public key as an HMAC secret only with the package cryptography."""
+    if not module.has_crypto:
+        module.HMACAlgorithm._is_der_key = staticmethod(lambda key: bool(DER_KEY.match(key)))
 
 
 def do_not_serve(*_args: Any, **_options: Any) -> None:
@@ -36,4 +32,4 @@ def patch_uvicorn(module: Any) -> None:
     module.run = do_not_serve
 
 
-PATCHES = {"hashlib": patch_hashlib, "werkzeug.security": patch_werkzeug, "jwt.algorithms": patch_jwt, "flask": patch_flask, "uvicorn": patch_uvicorn}
+PATCHES = {"hashlib": patch_hashlib, "jwt.algorithms": patch_jwt, "flask": patch_flask, "uvicorn": patch_uvicorn}

@@ -1,0 +1,120 @@
+//! The part of CPython's stable ABI that the module uses. PyO3 would add Rust's standard library to every image.
+
+use core::alloc::{GlobalAlloc, Layout};
+use core::ffi::{CStr, c_char, c_int, c_void};
+use core::ptr::{dangling, null};
+use core::slice;
+
+pub type Object = *mut c_void;
+type Function = unsafe extern "C" fn(Object, Object) -> Object;
+
+const METH_VARARGS: c_int = 1;
+
+unsafe extern "C" {
+    pub fn PyArg_ParseTuple(arguments: Object, format: *const c_char, ...) -> c_int;
+    pub fn PyErr_NoMemory() -> Object;
+    pub fn PyModuleDef_Init(module: *mut Module) -> Object;
+    fn PyBytes_AsString(bytes: Object) -> *mut u8;
+    fn PyBytes_FromStringAndSize(content: *const u8, length: usize) -> Object;
+    fn PyErr_Format(kind: Object, format: *const c_char, ...) -> Object;
+    fn Py_DecRef(object: Object);
+    fn aligned_alloc(alignment: usize, size: usize) -> *mut u8;
+    fn free(block: *mut u8);
+    static PyExc_ValueError: Object;
+}
+
+/// `PyMethodDef`: name, function, flags and documentation.
+#[repr(C)]
+pub struct Method(*const c_char, Option<Function>, c_int, *const c_char);
+
+impl Method {
+    pub const END: Self = Self(null(), None, 0, null());
+
+    pub const fn new(name: &'static CStr, function: Function) -> Self {
+        Self(name.as_ptr(), Some(function), METH_VARARGS, null())
+    }
+}
+
+/// `PyModuleDef`
+#[repr(C)]
+pub struct Module {
+    base: [usize; 5],
+    name: *const c_char,
+    doc_and_size: [usize; 2],
+    methods: *const Method,
+    slots_and_hooks: [usize; 4],
+}
+
+impl Module {
+    pub const fn new(name: &'static CStr, methods: *const Method) -> Self {
+        Self {
+            base: [1, 0, 0, 0, 0],
+            name: name.as_ptr(),
+            doc_and_size: [0; 2],
+            methods,
+            slots_and_hooks: [0; 4],
+        }
+    }
+}
+
+/// The result of the format `y#`.
+pub struct Bytes {
+    pub start: *const u8,
+    pub length: usize,
+}
+
+impl Bytes {
+    pub const EMPTY: Self = Self {
+        start: dangling(),
+        length: 0,
+    };
+
+    /// # Safety
+    /// The parsed object must be alive.
+    pub unsafe fn get(&self) -> &[u8] {
+        unsafe { slice::from_raw_parts(self.start, self.length) }
+    }
+}
+
+pub fn value_error(message: &CStr) -> Object {
+    // SAFETY: The argument matches the format.
+    unsafe { PyErr_Format(PyExc_ValueError, c"%s".as_ptr(), message.as_ptr()) }
+}
+
+/// `fill` returns whether it accepts the length.
+pub fn new_bytes(length: usize, fill: impl FnOnce(&mut [u8]) -> bool) -> Object {
+    // SAFETY: The new object has `length` bytes and no other reference.
+    unsafe {
+        let bytes = PyBytes_FromStringAndSize(null(), length);
+        if !bytes.is_null() {
+            let start = PyBytes_AsString(bytes);
+            start.write_bytes(0, length);
+            if !fill(slice::from_raw_parts_mut(start, length)) {
+                Py_DecRef(bytes);
+                return value_error(c"invalid key length");
+            }
+        }
+        bytes
+    }
+}
+
+struct Libc;
+
+// SAFETY: wasi-libc's `aligned_alloc` accepts any size.
+unsafe impl GlobalAlloc for Libc {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        unsafe { aligned_alloc(layout.align(), layout.size()) }
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, _layout: Layout) {
+        unsafe { free(block) }
+    }
+}
+
+#[global_allocator]
+static ALLOCATOR: Libc = Libc;
+
+#[panic_handler]
+fn trap(_: &core::panic::PanicInfo) -> ! {
+    core::arch::wasm32::unreachable()
+}
