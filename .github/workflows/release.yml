@@ -99,13 +99,37 @@ jobs:
           path: target/packages/
           if-no-files-found: error
 
+  # The tested versions of Python's native packages, for users without compilers.
+  wasi-wheels:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --target wasm32-wasip2
+      - name: Build the wheels
+        run: |
+          for project in tests/frameworks/python tests/frameworks/python/native; do
+              (cd "$project" && python3 "$GITHUB_WORKSPACE/cli/builder/src/python/adapter/build.py" --wheels "$RUNNER_TEMP/wheels")
+          done
+          # The crate with libpq's source lacks its licence.
+          cp /usr/share/doc/libpq5/copyright "$RUNNER_TEMP/wheels/libpq-copyright"
+          tar --create --gzip --file wasi-wheels.tar.gz --directory "$RUNNER_TEMP" wheels
+          sha256sum wasi-wheels.tar.gz >wasi-wheels.tar.gz.sha256
+      - uses: actions/upload-artifact@v4
+        with:
+          name: wasi-wheels
+          path: wasi-wheels.tar.gz*
+          if-no-files-found: error
+
   # No package is published for macOS, so a failure here does not hold back the release.
   macos:
     uses: ./.github/workflows/macos.yml
 
   publish:
     if: github.ref_type == 'tag'
-    needs: [test, extended, package]
+    needs: [test, extended, package, wasi-wheels]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

@@ -3,8 +3,8 @@
 #
 #   tests/frameworks/python/fetch.sh DIR [--template]
 #
-# The first run compiles pydantic-core, which needs Rust with the target wasm32-wasip2.
-# --template leaves out this application, and with it pydantic-core.
+# The first run compiles pydantic-core and the packages of native/, which needs Perl, make, and Rust with the target wasm32-wasip2.
+# --template leaves out this application and native/, and compiles nothing.
 set -eu
 
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
@@ -48,6 +48,12 @@ if [ "$projects" != templates ]; then
     cp "$here/process/stock/requirements.txt" "$dir/stock/"
     (cd "$dir/stock" && EUSTON_CACHE=$dir/cache python3 "$root/cli/builder/src/python/adapter/build.py" --fetch)
     "$dir/venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$dir/stock/requirements.txt"
+
+    mkdir -p "$dir/native"
+    cp "$here/native/requirements.txt" "$dir/native/"
+    (cd "$dir/native" && EUSTON_MODE=process EUSTON_CACHE=$dir/cache python3 "$root/cli/builder/src/python/adapter/build.py" --fetch)
+    python3 -m venv "$dir/native-venv"
+    "$dir/native-venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$here/native/requirements.txt"
 fi
 
 # UV_OFFLINE keeps the tests from asking the index for newer versions.

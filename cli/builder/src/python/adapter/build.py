@@ -1,7 +1,9 @@
 """Builds the project in the working directory into .euston/build.
 
 build.py FILE[:ATTRIBUTE]
-build.py --fetch            only fills the cache, for later builds without a network
+build.py --fetch                             only fills the cache, for later builds without a network
+build.py --check                             only reports on the packages, for `euston init`
+build.py --wheels DIRECTORY [REQUIREMENT...] only writes the wheels of the native packages
 """
 
 import sys

@@ -8,8 +8,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from .system import ADAPTER, BuildError, attempt, failure, temporary_directory
-from .toolchain import Toolchain
+from .native.wheels import SUFFIX
+from .system import ADAPTER, BuildError, attempt, cache, failure, publish, temporary_directory
+from .toolchain import COMPONENTIZE_PY, Toolchain
 
 WORLD = "spin:up/http-trigger@4.1.0"
 
@@ -59,3 +60,31 @@ def componentize(toolchain: Toolchain, mounts: tuple[Path, Path, Path], task: di
     if not report or (report.get("done") and result.returncode != 0):
         raise failure("componentize-py failed", result)
     return report
+
+
+def library_entry() -> Path:
+    return cache() / f"library-{COMPONENTIZE_PY}"
+
+
+def precompile(toolchain: Toolchain, packages: Path) -> None:
+    """Adds bytecode to each directory in `packages`, and the standard library to the cache."""
+    library = library_entry()
+    with temporary_directory() as work:
+        empty, adapter = Path(work, "empty"), Path(work, "adapter")
+        empty.mkdir()
+        copy_library(adapter)
+        # componentize-py would compile each extension that it finds.
+        hidden = {path: path.rename(path.with_suffix(".hidden")) for path in list(packages.rglob(f"*{SUFFIX}"))}
+        task = {"precompile": True, "library": None if library.is_dir() else library.name}
+        componentize(toolchain, (empty, packages, adapter), task, Path(work, "unused.wasm"))
+    for path, moved in hidden.items():
+        moved.rename(path)
+    if task["library"]:
+        publish(packages / library.name, library)
+
+
+def standard_library(toolchain: Toolchain) -> Path:
+    if not library_entry().is_dir():
+        with temporary_directory() as empty:
+            precompile(toolchain, Path(empty))
+    return library_entry()

@@ -20,14 +20,13 @@ from pathlib import Path
 from typing import Any
 
 from . import packages
-from .component import componentize, copy_library
+from .component import componentize, copy_library, precompile, standard_library
 from .project import Entry, Listing, list_files
-from .requirements import Package, read_toml, resolve
-from .system import ADAPTER, cache, link_tree, publish, remove, say, temporary_directory, warn
-from .toolchain import COMPONENTIZE_PY, SPIN_SDK, Toolchain
+from .requirements import STATE, Package, compile_lock, read_toml, resolve
+from .system import ADAPTER, link_tree, publish, remove, say, temporary_directory, warn
+from .toolchain import SPIN_SDK, Toolchain
 
 BUILD = Path(".euston", "build")
-STATE = Path(".euston", "python-state")
 
 
 def list_project() -> tuple[Listing, list[str]]:
@@ -46,7 +45,7 @@ def build(toolchain: Toolchain, entry: Entry) -> None:
     library, entries, has_sdk = fetch(toolchain)
     variables = sorted(filter(None, os.environ.get("EUSTON_VARIABLES", "").split(",")))
     task = {"entry": asdict(entry), "variables": variables, "added_files": added, "spin_sdk": has_sdk}
-    base = fingerprint([toolchain.id, task, entries], [ADAPTER / "world.wit", *sorted(ADAPTER.glob("euston*/**/*.py"))])
+    base = fingerprint([toolchain.id, task, entries], [ADAPTER / "world.wit", *adapter_files()])
     digest = fingerprint([base, listing.directories], listing.files)
     stamp = STATE / "build.json"
     previous = json.loads(stamp.read_text()) if stamp.is_file() else {}
@@ -67,17 +66,22 @@ def build(toolchain: Toolchain, entry: Entry) -> None:
 
 def fetch(toolchain: Toolchain) -> tuple[Path, list[Path], bool]:
     """Returns the directories of the standard library and the packages, and whether the project requires Spin's SDK."""
-    STATE.mkdir(parents=True, exist_ok=True)
     resolved = resolve(toolchain, STATE)
     sdk = next((package for package in resolved if package.name == "spin-sdk"), None)
     if sdk and sdk.version != SPIN_SDK:
         warn(f"the image has spin-sdk {SPIN_SDK} instead of {sdk.version}, because the adapter is built on it")
     wanted = [one for one in resolved if one is not sdk and packages.local_directory(one, STATE) != Path.cwd()]
     library, entries = prepare(toolchain, wanted)
+    if not any(package.name == "setuptools" for package in wanted) and any(map(packages.imports_pkg_resources, entries)):
+        entries += prepare(toolchain, list(compile_lock(toolchain, STATE / "pylock.setuptools.toml", [], ["setuptools<81"], []).values()))[1]
     # A sandbox has no time zone database of the system.
     if not any(package.name == "tzdata" for package in wanted):
         entries.append(toolchain.zones)
     return library, entries, bool(sdk)
+
+
+def adapter_files() -> list[Path]:
+    return sorted(path for path in ADAPTER.glob("euston*/**/*") if path.suffix in (".py", ".so"))
 
 
 def fingerprint(inputs: object, files: list[Path]) -> str:
@@ -92,24 +96,16 @@ def prepare(toolchain: Toolchain, wanted: list[Package]) -> tuple[Path, list[Pat
 
     They include bytecode, since each sandbox would otherwise compile what it imports late.
     """
-    library = cache() / f"library-{COMPONENTIZE_PY}"
     entries = [packages.cache_entry(package, STATE) for package in wanted]
     missing = [(package, entry) for package, entry in zip(wanted, entries) if not entry.is_dir()]
-    if missing or not library.is_dir():
-        with temporary_directory() as name:
-            work = Path(name)
-            empty, new, adapter = work / "empty", work / "new", work / "adapter"
-            empty.mkdir()
-            new.mkdir()
-            copy_library(adapter)
-            if missing:
-                say(f"Installing {', '.join(package.name for package, _ in missing)}")
-            packages.fetch_all(toolchain, [(package, new / entry.name) for package, entry in missing], STATE)
-            task = {"precompile": True, "library": None if library.is_dir() else library.name}
-            componentize(toolchain, (empty, new, adapter), task, work / "unused.wasm")
-            for entry in [entry for _, entry in missing] + ([library] if task["library"] else []):
-                publish(new / entry.name, entry)
-    return library, entries
+    if missing:
+        with temporary_directory() as work:
+            say(f"Installing {', '.join(package.name for package, _ in missing)}")
+            packages.fetch_all(toolchain, [(package, Path(work, entry.name)) for package, entry in missing], STATE)
+            precompile(toolchain, Path(work))
+            for _, entry in missing:
+                publish(Path(work, entry.name), entry)
+    return standard_library(toolchain), entries
 
 
 def snapshot(toolchain: Toolchain, task: dict[str, Any], listing: Listing, base: str) -> list[str]:

@@ -8,9 +8,8 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from . import pydantic_core
-from .download import download
-from .requirements import Package
+from .native import origin, wheels
+from .requirements import Package, location
 from .system import BuildError, cache, failure, remove
 from .toolchain import COMPONENTIZE_PY, PYTHON, Toolchain
 
@@ -23,7 +22,7 @@ OPTIONAL_EXTENSIONS = set(
 )
 EXTENSION = re.compile(r".*\.(so(\.[\d.]+)?|pyd|dylib)")
 # Sources of extensions and translations, and type stubs.
-UNUSED = {".c", ".cpp", ".h", ".pxd", ".pyx", ".pyi", ".po"}
+UNUSED = {".c", ".cpp", ".h", ".pxd", ".pxi", ".pyx", ".pyi", ".po"}
 # An old release has wheels only for old versions of Python. Their Python code is the same.
 WHEEL_VERSIONS = [PYTHON, "3.12", "3.10", "3.8"]
 DOWNLOADS_AT_ONCE = 4
@@ -33,6 +32,8 @@ def cache_entry(package: Package, state: Path) -> Path:
     """Where the package is kept with its bytecode. The name changes with its content."""
     source = json.dumps([COMPONENTIZE_PY, package.entry.get("sdist"), wheel_hashes(package)], default=str)
     source += json.dumps([package.entry.get("vcs"), package.entry.get("archive")], default=str)
+    if native := origin.find(package, state):
+        source += native.id
     if directory := local_directory(package, state):
         files = sorted(path for path in directory.rglob("*") if path.is_file() and not is_generated(path, directory))
         source += repr([(str(path), path.stat().st_mtime_ns) for path in files])
@@ -55,30 +56,27 @@ def local_directory(package: Package, state: Path) -> Path | None:
 
 def fetch_all(toolchain: Toolchain, targets: list[tuple[Package, Path]], state: Path) -> None:
     """Installs each package into its directory. Fails with the names of all that cannot work."""
+    origins = {target: found for package, target in targets if (found := origin.find(package, state))}
+    fetch_pure(toolchain, [(package, target) for package, target in targets if target not in origins], state)
+    for target, found in origins.items():
+        wheels.install(*origin.wheel(toolchain, found), target)
+        remove_unused(target)
+
+
+def fetch_pure(toolchain: Toolchain, targets: list[tuple[Package, Path]], state: Path) -> None:
+    """Installs packages that have no WASI wheel, without their optional extensions."""
     with ThreadPoolExecutor(DOWNLOADS_AT_ONCE) as pool:
         list(pool.map(lambda pair: fetch(toolchain, pair[0], pair[1], state), targets))
-    native = [package for package, target in targets if not reduce(package, target)]
-    names = [f"{package.name} {package.version}" for package in native if package.name != "pydantic-core"]
-    if names:
+    if names := [f"{package.name} {package.version}" for package, target in targets if not reduce(package, target)]:
         raise BuildError(
             f"native code that is not built for WebAssembly cannot run: {', '.join(names)}\n"
-            "  Replace each package (or the one that requires it) with one in pure Python. If the application runs\n"
-            '  without it, remove its requirement or end that with: ; sys_platform != "wasi"'
+            f"  Put a wheel with the tag {wheels.TAG} into wheels/, or replace each package (or the one that requires it).\n"
+            '  If the application runs without it, remove its requirement or end that with: ; sys_platform != "wasi"'
         )
-    for package, target in targets:
-        if package.name == "pydantic-core":
-            pydantic_core.add_extension(package, target, lambda one: download_source(toolchain, one, state))
-
-
-def download_source(toolchain: Toolchain, package: Package, state: Path) -> bytes:
-    sdist = package.entry.get("sdist")
-    if not sdist:
-        raise BuildError(f"the package index has no source package of {package.name} {package.version}")
-    return download(location(sdist, state), sdist.get("hashes", {}).get("sha256"), toolchain.mirror.settings)
 
 
 def fetch(toolchain: Toolchain, package: Package, target: Path, state: Path) -> None:
-    install: list[str | Path] = ["install", "--no-deps", "--link-mode", "copy", "--target", target]
+    install: list[str | Path] = ["install", "--no-deps", "--link-mode", "copy", "--target", target, *wheels.find_links()]
     source = direct_source(package, state)
     if source is None:
         source = f"{package.name}=={package.version}"
@@ -105,25 +103,35 @@ def direct_source(package: Package, state: Path) -> str | None:
         return f"{vcs['type']}+{vcs['url']}@{vcs['commit-id']}{inner}"
     if archive := entry.get("archive"):
         return location(archive, state)
-    wheels = (location(wheel, state) for wheel in entry.get("wheels", []))
-    return next((url for url in wheels if url.endswith("-none-any.whl")), None)
-
-
-def location(file: dict[str, str], state: Path) -> str:
-    return file.get("url") or (state / file["path"]).resolve().as_uri()
+    urls = (location(wheel, state) for wheel in entry.get("wheels", []))
+    return next((url for url in urls if url.endswith("-none-any.whl")), None)
 
 
 def reduce(package: Package, root: Path) -> bool:
     """Deletes native code and unused files. Returns whether the package works without them."""
-    for name in ("bin", "include", "share", ".lock"):
-        remove(root / name)
-    files = [path for path in root.rglob("*") if path.is_file()]
-    extensions = [path for path in files if EXTENSION.fullmatch(path.name)]
-    is_pure = any(wheel.get("url", "").endswith("-none-any.whl") for wheel in package.entry.get("wheels", []))
-    works = is_pure or package.name in OPTIONAL_EXTENSIONS or all(map(is_optional, extensions))
-    for path in {*extensions, *(path for path in files if path.suffix in UNUSED)}:
+    remove_unused(root)
+    extensions = [path for path in root.rglob("*") if path.is_file() and EXTENSION.fullmatch(path.name)]
+    works = is_known_to_work(package) or all(map(is_optional, extensions))
+    for path in extensions:
         path.unlink()
     return works
+
+
+def is_known_to_work(package: Package) -> bool:
+    is_pure = any(wheel.get("url", "").endswith("-none-any.whl") for wheel in package.entry.get("wheels", []))
+    return is_pure or package.name in OPTIONAL_EXTENSIONS
+
+
+def imports_pkg_resources(root: Path) -> bool:
+    """Environments had setuptools until Python 3.12, so older packages use it without requiring it."""
+    return any(re.search(rb"^(import|from) pkg_resources\b", path.read_bytes(), re.MULTILINE) for path in root.glob("*/__init__.py"))
+
+
+def remove_unused(root: Path) -> None:
+    for name in ("bin", "include", "share", ".lock"):
+        remove(root / name)
+    for path in [path for path in root.rglob("*") if path.suffix in UNUSED and path.is_file()]:
+        path.unlink()
 
 
 def is_optional(extension: Path) -> bool:

@@ -11,8 +11,9 @@ from pathlib import Path
 
 from . import corrections, image
 from .component import componentize, copy_library
-from .image import BUILD, STATE, copy_project, fingerprint
+from .image import BUILD, copy_project, fingerprint
 from .project import Entry
+from .requirements import STATE
 from .system import ADAPTER, BuildError, cache, cached, link_tree, remove, say, temporary_directory
 from .toolchain import Toolchain
 
@@ -50,8 +51,8 @@ def fetch(toolchain: Toolchain) -> tuple[Path, list[Path]]:
 
 
 def identify(toolchain: Toolchain, packages: list[Path]) -> str:
-    sources = [ADAPTER / "process.wit", *sorted(ADAPTER.glob("euston*/**/*.py"))]
-    return fingerprint([toolchain.id, [path.name for path in packages], [path.read_text(encoding="utf-8") for path in sources]], [])[:20]
+    sources = [ADAPTER / "process.wit", *image.adapter_files()]
+    return fingerprint([toolchain.id, [path.name for path in packages], [path.read_bytes().hex() for path in sources]], [])[:20]
 
 
 def snapshot(toolchain: Toolchain, packages: list[Path]) -> Path:

@@ -12,7 +12,7 @@ from .system import BuildError
 JUNK_DIRECTORIES = {"__pycache__", "node_modules"}
 # Files that mark a virtual environment, or the output of another tool.
 JUNK_MARKERS = {"pyvenv.cfg", "conda-meta", "CACHEDIR.TAG"}
-JUNK_SUFFIXES = (".pyc", ".env", "-journal", "-wal", "-shm")
+JUNK_SUFFIXES = (".pyc", "_wasm32.whl", ".env", "-journal", "-wal", "-shm")
 SQLITE_HEADER = b"SQLite format 3\0"
 PRIVATE_KEY = re.compile(rb"\s*-----BEGIN [A-Z ]*PRIVATE KEY-----")
 PACKAGING_FILE = re.compile(r"(.*/)?((requirements/|[^/]*(requirements|constraints))[^/]*\.(txt|in)|(pyproject|uv)\.toml|(uv|poetry|Pipfile)\.lock|Pipfile|pip\.conf)")

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
 import re
 from dataclasses import dataclass
+from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any
 
 import tomli
 from packaging.markers import Marker
+from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
-from packaging.version import Version
 
 from .mirror import without_credentials
+from .native import recipes, wheels
 from .project import with_included
 from .system import BuildError, failure, say, warn
 from .toolchain import PYTHON, Toolchain
@@ -40,8 +43,7 @@ MARKERS = {
     "sys_platform": "wasi",
 }
 
-# The first release whose core compiles for this version of Python.
-PYDANTIC_MIN = "2.12"
+STATE = Path(".euston", "python-state")
 
 
 @dataclass(frozen=True)
@@ -63,38 +65,67 @@ def read_toml(path: Path) -> dict[str, Any]:
 
 def resolve(toolchain: Toolchain, state: Path) -> list[Package]:
     """Keeps the versions of the previous build for as long as the requirements allow them."""
+    state.mkdir(parents=True, exist_ok=True)
     own, pins, files = [], [], []
     pyproject = read_toml(Path("pyproject.toml"))
     if Path("requirements.txt").is_file():
         files = [Path("requirements.txt")]
     else:
-        pins = locked_versions([read_toml(Path(name)) for name in ("uv.lock", "poetry.lock")])
+        pins = locked_versions([read_toml(uv_lock(Path.cwd())), read_toml(Path("poetry.lock"))])
         if "dependencies" in {*pyproject.get("project", ()), *pyproject.get("project", {}).get("dynamic", ())}:
             files = [Path("pyproject.toml")]
         else:
             own = poetry_requirements(pyproject.get("tool", {}).get("poetry", {}).get("dependencies", {}))
 
-    packages = compile_lock(toolchain, state / "pylock.toml", files, own, pins)
-    pydantic = packages.get("pydantic")
-    if pydantic and "pydantic-core" in packages and Version(pydantic.version) < Version(PYDANTIC_MIN):
-        packages.update(compile_lock(toolchain, state / "pylock.pydantic.toml", [], [f"pydantic~={PYDANTIC_MIN}"], []))
-        warn(
-            f"pydantic {pydantic.version} does not run on Python {PYTHON}, so the image has "
-            f"{packages['pydantic'].version} and its dependencies; require pydantic>={PYDANTIC_MIN}"
-        )
+    return supported(toolchain, state, compile_lock(toolchain, state / "pylock.toml", files, own, pins))
+
+
+def uv_lock(project: Path) -> Path:
+    """A member of a workspace has its lock in the workspace's root."""
+    for root in () if (project / "uv.lock").is_file() else project.parents:
+        if (root / "uv.lock").is_file():
+            members = read_toml(root / "pyproject.toml").get("tool", {}).get("uv", {}).get("workspace", {}).get("members", [])
+            if any(fnmatch(project.relative_to(root).as_posix(), os.path.normpath(member)) for member in members):
+                return root / "uv.lock"
+    return project / "uv.lock"
+
+
+def supported(toolchain: Toolchain, state: Path, packages: dict[str, Package]) -> list[Package]:
+    """Applies recipes/versions.toml."""
+    rules = recipes.read("versions")
+    supplied = [path.name for path in wheels.supplied()]
+    before = {name: one.version for name, one in packages.items() if one.version and not any(wheels.fits(file, name, one.version) for file in supplied)}
+
+    def add(name: str, specifier: str) -> dict[str, Package]:
+        return compile_lock(toolchain, state / f"pylock.{name}.toml", [], [name + specifier], [])
+
+    for rule in rules["raise"]:
+        for name in rule["packages"]:
+            if name in before and SpecifierSet(rule["from"]).contains(before[name], prereleases=True):
+                added = add(name, rule["to"])
+                packages = added | packages | {one: added[one] for one in added if one == name or one in rule.get("with", ())}
+                warn(f"{name} {before[name]} is too old for Python {PYTHON} on WASI, so the image has {added[name].version}; require that version or a later one")
+    for name, rule in rules["companions"].items():
+        if name in packages:
+            packages = {one: package for one, package in packages.items() if one != rule["removes"]} | add(rule["adds"], f"=={packages[name].version}")
     return list(packages.values())
+
+
+def location(file: dict[str, str], state: Path) -> str:
+    """The URL of a file of the lock."""
+    return file.get("url") or (state / file["path"]).resolve().as_uri()
 
 
 def compile_lock(toolchain: Toolchain, lock: Path, files: list[Path], own: list[str], pins: list[str]) -> dict[str, Package]:
     texts = [path.read_bytes().hex() for file in files for path in with_included(file, set())]
     # The lock has the URLs of the index that resolved it. A password may change without them.
     indexes = [without_credentials(toolchain.mirror.settings.get(key, "")) for key in ("index-url", "extra-index-url")]
-    digest = hashlib.sha256(json.dumps([toolchain.id, indexes, texts, own, pins, LEFT_OUT]).encode()).hexdigest()
+    digest = hashlib.sha256(json.dumps([toolchain.id, indexes, texts, own, pins, LEFT_OUT, *map(str, wheels.supplied())]).encode()).hexdigest()
     stamp = lock.with_suffix(".sha256")
     if not (lock.is_file() and stamp.is_file() and stamp.read_text() == digest):
-        say("Resolving the dependencies")
+        say(f"Resolving {own[0] if len(own) == 1 else 'the dependencies'}")
         stamp.unlink(missing_ok=True)
-        command: list[str | Path] = ["compile", *files]
+        command: list[str | Path] = ["compile", *files, *wheels.find_links()]
         for option, lines in (("--excludes", LEFT_OUT), ("--constraints", pins), ("", own)):
             path = lock.with_name(f"{option.strip('-') or 'added'}.txt")
             path.write_text("".join(f"{line}\n" for line in lines))

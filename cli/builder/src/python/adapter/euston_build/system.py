@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 ADAPTER = Path(__file__).resolve().parent.parent
-COMMAND_SECONDS_MAX = 3600
 OUTPUT_LINES_MAX = 30
+command_seconds_max = 3600
 
 
 class BuildError(Exception):
@@ -27,6 +27,11 @@ def warn(message: str) -> None:
     say(f"warning: {message}")
 
 
+def limit_commands(seconds: int) -> None:
+    global command_seconds_max
+    command_seconds_max = seconds
+
+
 def attempt(command: Sequence[str | Path], env: Mapping[str, str] | None = None, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
     """Runs a command with `env` added to the environment, and captures its output."""
     try:
@@ -38,7 +43,7 @@ def attempt(command: Sequence[str | Path], env: Mapping[str, str] | None = None,
             capture_output=True,
             encoding="utf-8",
             errors="replace",
-            timeout=COMMAND_SECONDS_MAX,
+            timeout=command_seconds_max,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise BuildError(f"cannot run {command[0]}: {error}") from None

@@ -50,6 +50,11 @@ class Toolchain:
 
 def install(target: Path) -> None:
     say("Installing the Python toolchain (once)")
+    install_locked({target / directory: lock for directory, lock in LOCKS.items()})
+
+
+def install_locked(locks: dict[Path, Path]) -> None:
+    """Installs the packages of each lock file into its directory."""
     with temporary_directory() as work:
         python = sys.executable
         if importlib.util.find_spec("pip") is None:
@@ -63,5 +68,5 @@ def install(target: Path) -> None:
         env = {"PIP_REQUIRE_VIRTUALENV": "0", "PIP_USER": "0", **mirror.find().pip_env}
         index = mirror.without_credentials(env.get("PIP_INDEX_URL", "PyPI"))
         what = f"cannot install the Python toolchain from {index}; check the index's address, password and packages"
-        for directory, lock in LOCKS.items():
-            run(what, [*pip, "--target", target / directory, "--requirement", lock], env)
+        for directory, lock in locks.items():
+            run(what, [*pip, "--target", directory, "--requirement", lock], env)

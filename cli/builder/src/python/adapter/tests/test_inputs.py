@@ -9,6 +9,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from euston_guest import phase
 from euston_guest.inputs import Inputs
 
 NAMES = {"os": os, "random": random, "secrets": secrets, "uuid": uuid, "Path": Path, "request": urllib.request}
@@ -63,3 +64,13 @@ def test_a_package_with_a_key_and_its_importers_are_not_preloaded(tmp_path: Path
     monkeypatch.setattr(snapshot, "PACKAGES", tmp_path)
     monkeypatch.setattr(sys, "path", [str(snapshot.LIBRARY)])
     assert snapshot.load_packages(list(modules), Inputs(["KEY"], [], has_placeholders=False)) == {"preload": ["harmless"]}
+
+
+def test_the_build_never_initialises_an_extension(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "seeded.so").touch()
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(phase, "is_build", True)
+    monkeypatch.setattr(phase, "obstacles", [])
+    with pytest.raises(phase.NeedsSandbox):
+        run("import seeded")
+    assert phase.obstacles == ["a package loads the native module seeded"]

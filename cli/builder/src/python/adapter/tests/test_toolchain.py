@@ -12,7 +12,7 @@ from conftest import Index
 from euston_build import image, mirror, packages, requirements, toolchain
 from euston_build.download import download
 from euston_build.project import list_files
-from euston_build.system import BuildError, cache
+from euston_build.system import ADAPTER, BuildError, cache
 from euston_build.toolchain import Toolchain
 
 PIP_CONF = "[global]\nindex-url = {}\n"
@@ -49,13 +49,12 @@ def configured(installed: Toolchain) -> Toolchain:
     return tools
 
 
-@pytest.mark.parametrize("name", toolchain.LOCKS)
-def test_a_lock_matches_its_manifest_and_has_only_versions_and_hashes(name: str) -> None:
-    file = toolchain.LOCKS[name]
+@pytest.mark.parametrize("file", sorted(ADAPTER.glob("locks/*.txt")))
+def test_a_lock_matches_its_manifest_and_has_only_versions_and_hashes(file: Path) -> None:
     lines = file.read_text().replace("\\\n", "").splitlines()
     assert set(file.with_suffix(".in").read_text().split()) <= {line.split()[0] for line in lines}
     for line in lines:
-        assert re.fullmatch(r"[\w-]+==[\w.]+( +--hash=sha256:[0-9a-f]{64})+", line)
+        assert re.fullmatch(r"[\w-]+==[\w.]+( ; [\w .*'<>=!]+)?( +--hash=sha256:[0-9a-f]{64})+", line)
 
 
 @pytest.mark.parametrize(

@@ -1,12 +1,16 @@
 """Keeps random values out of the snapshot, where every sandbox, and every reader of the image, would get them."""
 
+import _imp
 import contextlib
 import os
 import posix
 import random
 from collections.abc import Iterator
+from importlib.machinery import ModuleSpec
 from typing import Any
 
+from .. import phase
+from ..rewind import KEPT
 from ..survey import caller, is_called_by
 from .spy import spy_on
 
@@ -42,7 +46,8 @@ class Randomness:
         random.Random.seed = seed  # type: ignore[method-assign,assignment]
         try:
             with spy_on([(owner, name) for owner in (os, posix, random) for name in ("urandom", "_urandom", "getrandom")], self.note):
-                yield
+                with spy_on([(_imp, "create_dynamic")], refuse_extension):
+                    yield
         finally:
             random.Random.seed = original  # type: ignore[method-assign]
 
@@ -60,6 +65,12 @@ class Randomness:
         """In a sandbox. A snapshot has only generators that have not been used."""
         for generator, _, _ in self.generators.values():
             random.Random.seed(generator)
+
+
+def refuse_extension(spec: ModuleSpec, *_file: object) -> None:
+    """Native code can seed a generator unobserved, as OpenSSL does, and its initialisation cannot be undone."""
+    if spec.name.partition(".")[0] not in KEPT:
+        phase.require_sandbox(f"loads the native module {spec.name}")
 
 
 def state_of(generator: random.Random) -> object:

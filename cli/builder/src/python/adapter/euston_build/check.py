@@ -1,0 +1,28 @@
+"""Tells `euston init` what the build would say about the project's packages, and compiles nothing."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from . import packages
+from .native import origin, steps
+from .requirements import STATE, resolve
+from .system import temporary_directory, warn
+from .toolchain import Toolchain
+
+
+def report(toolchain: Toolchain) -> None:
+    """Prints the name of each package. The problems are warnings and errors, as in a build."""
+    resolved = resolve(toolchain, STATE)
+    print(*(package.name for package in resolved), sep="\n")
+    unknown = []
+    for package in resolved:
+        if packages.local_directory(package, STATE) == Path.cwd() or packages.cache_entry(package, STATE).is_dir():
+            continue
+        if found := origin.find(package, STATE):
+            if found.recipe and not found.is_cached() and (missing := steps.missing_tools(found.recipe)):
+                warn(f"{package.name} {package.version}: the build compiles it, and needs {missing}")
+        elif not packages.is_known_to_work(package):
+            unknown.append(package)
+    with temporary_directory() as work:
+        packages.fetch_pure(toolchain, [(package, Path(work, package.name)) for package in unknown], STATE)

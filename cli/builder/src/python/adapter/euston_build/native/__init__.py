@@ -1,0 +1,1 @@
+"""Builds WASI wheels of native packages from the data in recipes/."""
