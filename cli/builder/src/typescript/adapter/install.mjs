@@ -4,7 +4,7 @@ import { installPackages } from "./build/install.mjs";
 import { say } from "./build/report.mjs";
 
 try {
-  installPackages();
+  installPackages(true);
 } catch (error) {
   say(`error: ${error instanceof Error ? error.message : error}`);
   process.exitCode = 1;

@@ -79,7 +79,7 @@ const PROBES = {
     return [codeOf(() => zlib.gunzipSync(packed, { maxOutputLength: 99 })), zlib.deflateRawSync("aaaaaaaa", { level: 0 }).length, [damaged, packed.subarray(0, 12)].map((one) => codeOf(() => zlib.gunzipSync(one)))];
   },
   console: () => void (console.group("group"), console.table([{ a: 1 }]), console.count(), console.groupEnd()),
-  // oxlint-disable-next-line prefer-regex-literals
+  patterns: () => ["\\p{Lu}", String.raw`[^\P{Ll}a]`, "\\[\\p{Emoji_Presentation}"].map((source) => "aË ë[😀".match(new RegExp(source, "gu"))),
   code: () => [require("node:vm").runInThisContext("1 + 1"), new RegExp("^\\p{Lu}/$", "u").test("Ë/")],
 };
 

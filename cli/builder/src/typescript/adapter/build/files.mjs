@@ -8,7 +8,8 @@ import { imagePath } from "./sources.mjs";
 export const OUTPUT = ".euston/build";
 /** Has the digest of what app.wasm was made from. */
 export const STAMP = ".euston/typescript-inputs";
-const LEFT_OUT = /^(\..*|node_modules|euston\.toml|.*\.(env|log)|env\..*|.*[.-]lock(b|\.json|\.yaml)?|.*-(wal|shm|journal))$/;
+const LEFT_OUT = /^(\.(?!well-known$).*|node_modules)$/;
+const FILES_LEFT_OUT = /^(euston\.toml|.*\.(env|log)|env\..*(?<!\.[cm]?[jt]s)|.*[.-]lock(b|\.json|\.yaml)?|.*-(wal|shm|journal))$/;
 /** Each container gets a copy. */
 const BYTES_ADVISED = 50 << 20;
 
@@ -20,13 +21,14 @@ function isPrivate(path) {
   return /^SQLite format 3|-----BEGIN [A-Z ]*PRIVATE KEY/.test(start.toString("latin1"));
 }
 
-/** The files that the image gets, without links. @param {string} directory @returns {string[]} */
-export function projectFiles(directory = ".") {
+/** The files that the image gets, without links. @param {string} directory @param {string[]} [directories] Collects them. @returns {string[]} */
+export function projectFiles(directory = ".", directories = []) {
+  directories.push(directory);
   return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
     const path = join(directory, entry.name);
-    if (LEFT_OUT.test(entry.name) && entry.name !== ".well-known") return [];
-    if (entry.isDirectory()) return existsSync(join(path, "pyvenv.cfg")) ? [] : projectFiles(path);
-    return entry.isFile() && !isPrivate(path) ? [path] : [];
+    if (LEFT_OUT.test(entry.name)) return [];
+    if (entry.isDirectory()) return existsSync(join(path, "pyvenv.cfg")) ? [] : projectFiles(path, directories);
+    return entry.isFile() && !FILES_LEFT_OUT.test(entry.name) && !isPrivate(path) ? [path] : [];
   });
 }
 
@@ -45,9 +47,9 @@ function copy(path, target) {
   return size;
 }
 
-/** @param {string[]} files */
-export function copyProject(files) {
-  for (const name of ["tmp", "app"]) mkdirSync(join(OUTPUT, "files", name), { recursive: true });
+/** @param {string[]} files @param {string[]} [directories] Programs expect empty ones too, as for uploads. */
+export function copyProject(files, directories = []) {
+  for (const name of ["tmp", "app", ...directories.map((path) => join("app", path))]) mkdirSync(join(OUTPUT, "files", name), { recursive: true });
   const bytes = files.reduce((sum, path) => sum + copy(path, join(OUTPUT, "files", imagePath(path, true))), 0);
   if (bytes > BYTES_ADVISED) warn(`the project's files have ${bytes >> 20} MiB, which each container copies; move those that it does not read out of the project`);
 }

@@ -99,8 +99,9 @@ function pnpmVersion() {
   return named ?? (readIfPresent("pnpm-lock.yaml").startsWith("lockfileVersion: '6") ? "pnpm@8.15.9" : "pnpm@10.18.3");
 }
 
-/** Installs if package.json or the lock file has changed, or a package is missing. Changes neither file. */
-export function installPackages() {
+/** Installs if package.json or the lock file has changed, or a package is missing. Changes neither file. A build script may need the results of install scripts. */
+export function installPackages(runsScripts = false) {
+  const install = (/** @type {string[]} */ command, /** @type {string} */ what) => run(command.filter((word) => !runsScripts || word !== "--ignore-scripts"), what);
   const { dependencies, devDependencies } = readManifest();
   const names = Object.keys({ ...dependencies, ...devDependencies });
   const require = createRequire(join(process.cwd(), "package.json"));
@@ -113,7 +114,7 @@ export function installPackages() {
   if (other && spawnSync(other[1], ["--version"], { stdio: "ignore", timeout: 60_000 }).status === 0) {
     run([other[1], "install", "--frozen-lockfile"], "the project's packages");
   } else if (other?.[1] === "pnpm" && (!isComplete || existsSync(stamp))) {
-    run(["npx", "--yes", ...NPM_OPTIONS, ...networkOptions(), pnpmVersion(), "install", "--frozen-lockfile", "--prod=false", "--ignore-scripts", "--config.confirmModulesPurge=false"], "the packages of pnpm-lock.yaml");
+    install(["npx", "--yes", ...NPM_OPTIONS, ...networkOptions(), pnpmVersion(), "install", "--frozen-lockfile", "--prod=false", "--ignore-scripts", "--config.confirmModulesPurge=false"], "the packages of pnpm-lock.yaml");
   } else if (!other || !isComplete || existsSync(stamp)) {
     // npm follows the lock file of Yarn 1, but also rewrites it.
     const yarnLock = readIfPresent("yarn.lock");
@@ -121,7 +122,7 @@ export function installPackages() {
     // Yarn and npm 6 do not install peer dependencies, so their locks may have conflicting ones.
     const hasLegacyLock = other?.[1] === "yarn" || /"lockfileVersion": 1\b/.test(readIfPresent("package-lock.json"));
     try {
-      run([...NPM_INSTALL, ...(hasLegacyLock ? ["--legacy-peer-deps"] : []), ...networkOptions()], "the project's packages");
+      install([...NPM_INSTALL, ...(hasLegacyLock ? ["--legacy-peer-deps"] : []), ...networkOptions()], "the project's packages");
     } finally {
       if (readIfPresent("yarn.lock") !== yarnLock) writeFileSync("yarn.lock", yarnLock);
     }

@@ -46,6 +46,7 @@ const MODE_BUILTINS = {
     "path/win32": `require("node:path").win32`,
     stream: `require("#std/stream/index.js").default`,
     "stream/consumers": `{ ...require("#std/stream/consumers.js") }`,
+    string_decoder: `{ ...require("#std/string-decoder.js") }`,
     sys: `require("node:util")`,
     url: `{ ...require("unenv/node/url").default, URLSearchParams }`,
     "util/types": `require("node:util").types`,

@@ -10,7 +10,7 @@ interface Codecs {
 const buffer = upstream as unknown as typeof import("node:buffer");
 export const Buffer = buffer.Buffer;
 const { from, byteLength, isEncoding } = Buffer;
-const { copy, equals, indexOf, toString, write } = Buffer.prototype as Buffer;
+const { copy, equals, toString, write } = Buffer.prototype as Buffer;
 const find = Uint8Array.prototype.indexOf;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -70,7 +70,7 @@ Object.assign(Buffer.prototype as Buffer, {
     if (typeof offset === "string") [offset, encoding] = [0, offset];
     if (typeof value === "number") return find.call(this, value & 255, offset);
     const wanted = typeof value === "string" ? Buffer.from(value, encoding) : value;
-    if (wanted.length === 0) return Reflect.apply(indexOf, this, ["", offset]) as number;
+    if (wanted.length === 0) return this.length - this.subarray(offset).length;
     for (let at = find.call(this, wanted[0], offset); at >= 0; at = find.call(this, wanted[0], at + 1)) {
       let length = 1;
       while (length < wanted.length && this[at + length] === wanted[length]) length++;
@@ -96,6 +96,18 @@ Object.assign(Buffer.prototype as Buffer, {
   },
 });
 
+// unenv computes these bit by bit.
+for (const [kind, type, size] of [["Float", "Float32", 4], ["Double", "Float64", 8]] as const) {
+  for (const order of ["LE", "BE"]) {
+    Buffer.prototype[`read${kind}${order}`] = function (this: Buffer, offset = 0): number {
+      return new DataView(this.buffer, this.byteOffset, this.length)[`get${type}`](offset, order === "LE");
+    };
+    Buffer.prototype[`write${kind}${order}`] = function (this: Buffer, value: number, offset = 0): number {
+      return new DataView(this.buffer, this.byteOffset, this.length)[`set${type}`](offset, value, order === "LE"), offset + size;
+    };
+  }
+}
+
 // Parsers such as busboy call these internal methods.
 for (const encoding of ["ascii", "base64", "hex", "latin1", "ucs2", "utf8"] as const) {
   Buffer.prototype[`${encoding}Slice`] = function (this: Buffer, start?: number, end?: number): string {
@@ -106,4 +118,4 @@ for (const encoding of ["ascii", "base64", "hex", "latin1", "ucs2", "utf8"] as c
   };
 }
 
-export default { ...buffer, File, isUtf8: isValidUtf8, isAscii: (bytes: Uint8Array) => new Uint8Array(bytes).every((byte) => byte < 128), constants: { MAX_LENGTH: buffer.kMaxLength, MAX_STRING_LENGTH: 2 ** 29 } };
+export default { ...buffer, File, isUtf8: isValidUtf8, isAscii: (bytes: Uint8Array) => new Uint8Array(bytes).every((byte) => byte < 128), constants: { MAX_LENGTH: buffer.kMaxLength, MAX_STRING_LENGTH: 2 ** 30 - 2 } };

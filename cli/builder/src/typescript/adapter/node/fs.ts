@@ -1,5 +1,6 @@
 // `node:fs`: the synchronous, callback and promise forms of the calls in fs/. Each call blocks.
 
+import { EventEmitter } from "node:events";
 import * as constants from "unenv/node/internal/fs/constants";
 import { fileCalls, type Given, optionsOf } from "./fs/descriptors.ts";
 import { exists, invalidArgument, type Path, systemError } from "./fs/mounts.ts";
@@ -63,10 +64,11 @@ function withPromise(name: string): Call {
   };
 }
 
-class FileHandle {
+class FileHandle extends EventEmitter {
   fd: number;
 
   constructor(fd: number) {
+    super();
     this.fd = fd;
     for (const name of HANDLE_METHODS) Object.defineProperty(this, name.replace(/^f/, ""), { value: withPromise(name).bind(undefined, this), writable: true });
   }
@@ -80,8 +82,10 @@ class FileHandle {
   }
 
   async close(): Promise<void> {
-    if (this.fd >= 0) fileCalls.close(this.fd);
+    if (this.fd < 0) return;
+    fileCalls.close(this.fd);
     this.fd = -1;
+    this.emit("close");
   }
 
   [Symbol.asyncDispose](): Promise<void> {

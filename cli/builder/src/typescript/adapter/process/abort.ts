@@ -90,8 +90,6 @@ export class AbortController {
 
 /** Lets the engine's EventTarget take these signals. */
 export function acceptSignals(): void {
-  // Packages recognise them by these names, which the bundler changes.
-  for (const [value, kind] of Object.entries({ AbortSignal, AbortController })) Object.defineProperty(kind, "name", { value });
   const add = EventTarget.prototype.addEventListener;
   EventTarget.prototype.addEventListener = function (type, listener, options): void {
     if (typeof options !== "object" || !options?.signal) return add.call(this, type, listener, options);

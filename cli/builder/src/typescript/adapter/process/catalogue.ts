@@ -10,6 +10,8 @@ export interface Names {
   packages: Record<string, Target>;
   bins: Record<string, string>;
   scripts: Record<string, string>;
+  /** See patterns.ts. */
+  classes: Record<string, string>;
   packageVariables: Record<string, string>;
   /** Whether the project has code that starts a server, for an application with either method. */
   startsServer: { fetch: boolean; listen: boolean };

@@ -6,7 +6,7 @@ import { type Fetch, requestUrl } from "../runtime/application.ts";
 import { type Chunks, fill, type HeaderList, headerList, isWhole, Request, Response, takeContent, toBytes } from "../runtime/messages.ts";
 import { needHost } from "../runtime/snapshot.ts";
 import { type Context, type Origin, ROOT } from "./context.ts";
-import { formatHeaders, parseHeaders } from "./headers.ts";
+import { formatHeaders, hostOf, parseHeaders } from "./headers.ts";
 import { ACCEPT_TOKEN, type Source, sources } from "./loop.ts";
 import { charge } from "./memory.ts";
 import { settings } from "./settings.ts";
@@ -264,7 +264,7 @@ export function fromFetch(fetch: Fetch, env: (exchange: Exchange) => object = ()
     const { method, target, headers, isHttps } = exchange.head;
     let client: AbortController | undefined;
     exchange.onAbort = () => (client ??= new AbortController()).abort();
-    const url = requestUrl(isHttps, /^host:(.+)/m.exec(headers)?.[1] ?? "localhost", target);
+    const url = requestUrl(isHttps, hostOf(headers), target);
     const request = Request.received(method, url, () => (client ??= new AbortController()).signal);
     fill(request, () => parseHeaders(headers), method === "GET" || method === "HEAD" ? null : exchange);
     const response = fetch(request, env(exchange), executionContext);

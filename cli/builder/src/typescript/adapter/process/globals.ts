@@ -16,7 +16,21 @@ import { type Callback, guarded, requireFunction } from "./tasks.ts";
 
 const resolved = Promise.resolve();
 
+/** With one thread, any buffer is shared with all. Packages recognise one by its getters. */
+class SharedArrayBuffer extends ArrayBuffer {
+  readonly #isShared = true;
+
+  override get byteLength(): number {
+    return this.#isShared && super.byteLength;
+  }
+
+  get growable(): boolean {
+    return false;
+  }
+}
+
 defineGlobals({
+  SharedArrayBuffer,
   ...functions,
   AbortController,
   AbortSignal,

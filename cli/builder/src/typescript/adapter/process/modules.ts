@@ -5,6 +5,7 @@ import { codedError } from "../node/http-message.ts";
 import { missing } from "../node/missing.ts";
 import { describe, factoryOf, findByPath, findInPackages, names, pathOf } from "./catalogue.ts";
 import { copyExport, createNamespace, defineGetter, defineValue, fillNamespace, type Namespace } from "./namespace.ts";
+import { expandPattern } from "./patterns.ts";
 import { type Description, NO_IMPORTS, type Target } from "./positions.ts";
 
 type Evaluation = Promise<void> | undefined;
@@ -64,7 +65,11 @@ export class Module {
     const filename = pathOf(id);
     const require = (specifier: string): unknown => this.#require(specifier);
     Object.defineProperty(require, "main", { get: () => instances.get(loader.mainId)?.commonJs, configurable: true });
-    Object.assign(require, { cache, extensions, resolve: (specifier: string) => this.#locate(specifier, "required") });
+    const locate = (specifier: string, options?: { paths?: string[] }): string => {
+      const origins = options?.paths?.map((directory) => new Module(resolve(directory, "index.js")));
+      return (origins?.find((origin) => origin.#search(specifier)) ?? this).#locate(specifier, "required");
+    };
+    Object.assign(require, { cache, extensions, resolve: locate });
     const path = filename.slice(0, filename.lastIndexOf("/"));
     this.commonJs = { id: filename, filename, path, paths: [], exports: {}, loaded: false, parent: id === loader.mainId ? null : (parent?.commonJs ?? {}), require };
   }
@@ -207,6 +212,12 @@ export class Module {
     const module = instantiate(this.#resolve(String(specifier), "imported"), this);
     await module.evaluate();
     return module.namespace(!this.description.isDeclaredModule);
+  }
+
+  /** The arguments for `RegExp`. */
+  pattern(source: unknown, flags: unknown): unknown[] {
+    const needsTables = typeof source === "string" && (source.includes("\\p{") || source.includes("\\P{")) && /[uv]/.test(String(flags ?? ""));
+    return [needsTables ? expandPattern(source, names().classes, String(flags).includes("v")) : source, flags];
   }
 
   get meta(): object {

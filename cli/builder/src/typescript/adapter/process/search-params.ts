@@ -45,10 +45,9 @@ export class URLSearchParams {
   #query = "";
 
   static {
-    Object.defineProperty(this, "name", { value: "URLSearchParams" });
     searchParamsOf = (url) => {
       const params = new URLSearchParams();
-      Object.defineProperty((params.#url = url), "searchParams", { value: params });
+      Object.defineProperty((params.#url = url), "searchParams", { configurable: true, value: params });
       return params;
     };
   }

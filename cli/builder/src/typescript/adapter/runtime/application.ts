@@ -6,8 +6,8 @@ type Module = Record<string, unknown>;
 
 export type Fetch = (request: Request, env: object, context: object) => unknown;
 
-/** What a URL parser would change. */
-const NOT_NORMAL = /[^\w\-/?=&%.~+,:]|\/\.|%2e/i;
+/** What a URL parser would change. The first is a faster test for the usual case. */
+const [PLAIN, NOT_NORMAL] = [/^[\w/?=&-]*$/, /[^\w\-/?=&%.~+,:]|\/\.|%2e/i];
 export const NO_HANDLER = "the entry file starts no server and exports no application; export an object with a fetch method, or a Hono or Express application, as its default";
 
 export function exportedApplication(module: Module): { fetch: Fetch } | { listen: (port: number) => void } | undefined {
@@ -21,5 +21,5 @@ export function exportedApplication(module: Module): { fetch: Fetch } | { listen
 
 export function requestUrl(isSecure: boolean, authority: string, path: string): string {
   const url = `${isSecure ? "https" : "http"}://${authority}${path}`;
-  return NOT_NORMAL.test(path) ? new URL(url).href : url;
+  return !PLAIN.test(path) && NOT_NORMAL.test(path) ? new URL(url).href : url;
 }

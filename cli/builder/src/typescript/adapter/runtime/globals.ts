@@ -52,7 +52,11 @@ class TextEncoderStream {
 }
 
 export function defineGlobals(values: object): void {
-  for (const [name, value] of Object.entries(values)) Object.defineProperty(globalThis, name, { value, writable: true, configurable: true });
+  for (const [name, value] of Object.entries(values)) {
+    Object.defineProperty(globalThis, name, { value, writable: true, configurable: true });
+    // Packages recognise classes by their names, which the bundler changes.
+    if (typeof value === "function") Reflect.defineProperty(value as object, "name", { value: name });
+  }
 }
 
 const addEngineListener = globalThis.addEventListener.bind(globalThis);

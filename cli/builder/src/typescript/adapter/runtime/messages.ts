@@ -98,6 +98,7 @@ class Body {
     takeContent = (message) => {
       const content = message.#content;
       if (content === null) return null;
+      if (typeof content === "string" && !message.#isUsed) return (message.#isUsed = true), content;
       if (message.bodyUsed) throw new TypeError("the body has already been read");
       message.#isUsed = true;
       return content instanceof ReadableStream ? fromStream(content) : content;

@@ -13,6 +13,8 @@ import { packageLoaders } from "../build/handler/bundle.mjs";
 import { projectFiles } from "../build/files.mjs";
 import { ADAPTER } from "../build/install.mjs";
 import { rewrite } from "../build/handler/rewrite.mjs";
+import { Graph } from "../build/process/graph.mjs";
+import { plan } from "../build/process/plan.mjs";
 
 function project(context, files) {
   const directory = mkdtempSync(join(tmpdir(), "euston-typescript-"));
@@ -45,8 +47,8 @@ for (const [files, expected, mode = "handler"] of [
 }
 
 test("the image gets no secrets, databases, packages or links", (context) => {
-  const kept = [".well-known/a", "public/clock.json", "views/a.ejs"];
-  const left = [".env", "prod.env", "public/.git/HEAD", "node_modules/a/b.js", "package-lock.json", "app.db-wal", "venv/pyvenv.cfg"];
+  const kept = [".well-known/a", "my-journal/env.js", "public/clock.json", "views/a.ejs"];
+  const left = [".env", "prod.env", "env.json", "public/.git/HEAD", "node_modules/a/b.js", "package-lock.json", "app.db-wal", "venv/pyvenv.cfg"];
   const files = Object.fromEntries([...kept, ...left].map((path) => [path, "text"]));
   const directory = project(context, { ...files, data: "SQLite format 3\0", "tls.pem": "-----BEGIN EC PRIVATE KEY-----" });
   symlinkSync(".env", join(directory, "link"));
@@ -87,4 +89,18 @@ test("a process's snapshot leaves out the packages that depend on their containe
   assert.ok(!readFileSync(join(cwd, ".euston/build/app.wasm")).includes("wasi:sockets/tcp@0.2.12"));
   const again = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.js"], { cwd, env: { ...env, EUSTON_VARIABLES: "KEY,UNREAD" }, encoding: "utf8", timeout: 600_000 });
   assert.equal(again.stderr, "", "a variable that no package reads needs no new snapshot");
+});
+
+test("the image has what computed names can import, and the build lists missing modules", async (context) => {
+  const files = {
+    "app.js": 'require("a"); require(`b/locale/${name}`); serve("node_modules/c/dist")',
+    "node_modules/a/index.js": 'require("./drivers/" + name); require("child_process"); require("fast"); require("optional")',
+    ...Object.fromEntries(["a/drivers/one.js", "a/unused.js", "b/locale/de.js", "b/unused.js", "c/dist/a.css", "fast/index.js", "fast/binding.gyp"].map((path) => [`node_modules/${path}`, ""])),
+  };
+  const [home, said] = [process.cwd(), context.mock.method(process.stderr, "write", () => true)];
+  process.chdir(project(context, files));
+  const graph = new Graph((name) => import(name), "", ["app.js"]);
+  const { shared, readers } = await plan(graph, "app.js", ["app.js"], []).finally(() => graph.close(true)).finally(() => process.chdir(home));
+  assert.deepEqual([shared, readers], [["node_modules/a/drivers/one.js", "node_modules/b/locale/de.js"], ["node_modules/c"]]);
+  assert.match(said.mock.calls[0].arguments[0], /: fast \(a\), node:child_process \(a\)\n$/);
 });

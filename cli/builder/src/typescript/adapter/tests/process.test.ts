@@ -6,6 +6,7 @@ import { X509Certificate } from "node:crypto";
 import net from "node:net";
 import { test } from "node:test";
 import tls from "node:tls";
+import initSqlJs from "sql.js";
 import { interpret, splitWords } from "../process/command.ts";
 import { Deadlines } from "../process/deadlines.ts";
 import { formatHeaders } from "../process/headers.ts";
@@ -13,6 +14,8 @@ import { isIP } from "../process/network/addresses.ts";
 import { checkServerIdentity, describeCertificate } from "../process/network/certificate.ts";
 import { readResponse } from "../process/network/http1.ts";
 import { searchParamsOf } from "../process/search-params.ts";
+import { parseStatements } from "../process/sqlite/text.ts";
+import { fuzz, TARGETS } from "./fuzz.ts";
 
 const ROUNDS = Number(process.env.ROUNDS ?? 3000);
 let state = Number(process.env.SEED ?? 1);
@@ -106,5 +109,28 @@ test("a command that would run only in part is refused", () => {
   const project = { entry: "a.js", bins: {}, scripts: { two: "node a.js && node a.js", loop: "npm run loop", seed: "a.js", preseed: "a.js" }, find: (path: string) => path };
   for (const [line, message] of Object.entries({ "npm run two": /needs a shell/, "npm run loop": /needs a shell/, "npm run seed": /preseed/, "node --permission a.js": /not supported/, node: /no REPL/ })) {
     assert.throws(() => interpret(line.split(" "), project), message);
+  }
+});
+
+test("statements and parameters are found as by SQLite", async () => {
+  const db = new (await initSqlJs()).Database().run("CREATE TABLE t (a)");
+  const terms = [",?", ",?2", ",:a", ",@a", ",$é", ",';?'''", ',1 AS "?;"', ",1 AS [;:b]", ",1 AS a$b", "/* ;? */", "--;?\n"];
+  for (let round = 0; round < ROUNDS / 10; round++) {
+    const texts = Array.from({ length: random(4) }, () => pick([`SELECT 1${text(terms, 5)},2`, "create trigger x after insert on t begin select case when 1 then 2 end; select 1; end"]));
+    const statements = parseStatements(texts.join(pick([";", "; ;\n"])));
+    assert.deepEqual(statements.map((one) => one.text), texts);
+    for (const { text: sql, parameters } of statements) {
+      db.prepare(sql, parameters).free();
+      assert.throws(() => db.prepare(sql, [...parameters, ""]), /out of range/, sql);
+    }
+  }
+});
+
+test("the fuzz target accepts mutations of its seeds", async () => {
+  for (let round = 0; round < ROUNDS; round++) {
+    const index = random(TARGETS.length);
+    const bytes = [...Buffer.from(TARGETS[index][0])];
+    for (let edits = random(4); edits > 0; edits--) bytes.splice(random(bytes.length), random(3), pick([random(256), pick(bytes)]));
+    await fuzz(Buffer.from([index, ...bytes]));
   }
 });

@@ -4,6 +4,7 @@ import { extname } from "node:path";
 import { BuildError } from "../report.mjs";
 import { describe, expandProperties, isOwn, LOADERS } from "../sources.mjs";
 import { linkModule } from "./esm.mjs";
+import { propertyClasses } from "./properties.mjs";
 import { analyse } from "./syntax.mjs";
 
 /** @typedef {{ esbuild: typeof import("esbuild"), oxc: typeof import("oxc-parser"), rewritePattern: typeof import("regexpu-core").default, codec: typeof import("@jridgewell/sourcemap-codec"), metadata: () => Promise<import("./decorators.mjs").Emit> }} Tools */
@@ -17,6 +18,7 @@ import { analyse } from "./syntax.mjs";
  * @property {Import[]} imports
  * @property {string[]} [exported] The exports of an ES module, if they are known.
  * @property {boolean} [readsFiles] It refers to its own location.
+ * @property {object} [classes] See process/patterns.ts.
  * @property {boolean} [usesTypes] Its code depends on the types of other files.
  * @property {string[]} [computed] The strings from which it may compute the name of an import.
  * @property {string[]} [located] Strings that may name a package whose files it reads.
@@ -33,7 +35,7 @@ const SOCKET_NAMES = new Map([
   ["https", ["createConnection", "ca", "cert", "rejectUnauthorized", "checkServerIdentity", "secureContext", "servername", "minVersion", "maxVersion", "lookup"]],
 ]);
 
-/** Removes types and JSX, and renames variables that hide others. @param {string} path @param {string} text @param {Tools} tools @param {boolean} [keepNames] */
+/** Removes types and JSX. @param {string} path @param {string} text @param {Tools} tools @param {boolean} [keepNames] */
 async function transpile(path, text, { esbuild, oxc, codec, metadata }, keepNames) {
   const loader = LOADERS[extname(path)] ?? "js";
   const options = /** @type {const} */ ({ keepNames, target: "es2023", sourcemap: "external", sourcesContent: false, legalComments: "none", logLevel: "silent" });
@@ -79,7 +81,7 @@ async function parse(path, text, tools) {
     return { text: code, program, errors, hasModuleSyntax, found: analyse(program) };
   };
   const plain = (LOADERS[extname(path)] ?? "js") === "js" ? read(text) : undefined;
-  const isUsable = plain && plain.errors.length === 0 && !plain.found.hidesImport;
+  const isUsable = plain && plain.errors.length === 0;
   // esbuild also finds the errors that need scopes, such as a repeated declaration.
   const transpiled = isUsable && !isOwn(path) ? undefined : await transpile(path, text, tools);
   let result = isUsable || !transpiled ? { .../** @type {ReturnType<typeof read>} */ (plain), lines: [], usesTypes: false } : { ...transpiled, ...read(transpiled.text) };
@@ -89,7 +91,6 @@ async function parse(path, text, tools) {
     result = { ...named, ...read(named.text) };
   }
   if (result.errors.length > 0 && result.program.body.length === 0) throw new BuildError(`${path}: ${result.errors[0].message}`);
-  if (result.found.hidesImport) throw new BuildError(`${path}: a variable has the name of an import, in a scope that calls eval; rename it`);
   return result;
 }
 
@@ -104,7 +105,7 @@ function computedNames({ paths, names }) {
 export async function compile(path, source, isDeclaredModule, tools) {
   source = source.replace(/^\uFEFF/, "");
   if (path.endsWith(".json") || TEXT_FILES.includes(extname(path))) {
-    return { code: `${START}module.exports=${path.endsWith(".json") ? "JSON.parse" : ""}(${JSON.stringify(source)})})`, lines: "", format: "script", isStrict: true, imports: [] };
+    return { code: `${START}module.exports=${path.endsWith(".json") ? "JSON.parse" : ""}(${JSON.stringify(source)})})`, lines: "", format: "script", isStrict: true, imports: [], classes: propertyClasses([source]) };
   }
   const { text, program, lines, hasModuleSyntax, found, usesTypes } = await parse(path, source, tools);
   const isModule = hasModuleSyntax || found.hasTopLevelAwait || (isDeclaredModule && !found.names.has("exports"));
@@ -115,6 +116,7 @@ export async function compile(path, source, isDeclaredModule, tools) {
     if (type === "ImportExpression") edits.push([start, start + "import".length, "$euston.import"]);
     else edits.push([start, end, regex ? expandProperties(regex, tools.rewritePattern) : "$euston.meta"]);
   }
+  for (const { arguments: [first, last] } of found.patternCalls) edits.push([first.start, first.start, "...$euston.pattern("], [last.end, last.end, ")"]);
 
   const body = applyEdits(text, edits);
   const lineAt = (/** @type {number} */ offset, line = lineCount(text.slice(0, offset))) => lines[line - 1] ?? line;
@@ -128,8 +130,9 @@ export async function compile(path, source, isDeclaredModule, tools) {
     exported: found.names.has("exports") ? undefined : linked?.exported,
     readsFiles: found.names.has("__dirname") || found.names.has("__filename") || found.unsupported.some(({ meta }) => meta),
     usesTypes,
+    classes: propertyClasses(found.patterns),
     computed: found.hasComputedImport ? computedNames(found) : undefined,
-    located: [...found.located, ...(isOwn(path) && text.includes("node_modules") ? [...found.paths].map((one) => one.replace(/^.*node_modules\//, "")) : [])],
+    located: [...found.located, ...(isOwn(path) && text.includes("node_modules") ? [...found.paths].filter((one) => one.includes("node_modules/") || found.paths.has("node_modules")).map((one) => one.replace(/^.*node_modules\//, "")) : [])],
     startsServer: { fetch: modules.includes("@hono/node-server") || found.names.has("createServer"), listen: found.names.has("listen") },
     needsSockets: modules.some((name) => /^(tls|dns(\/promises)?)$/.test(name) || SOCKET_NAMES.get(name)?.some((one) => found.names.has(one))),
   };

@@ -14,7 +14,7 @@ function nameOf(node) {
 
 /**
  * `header` declares the exports and links the imports. `exported` is undefined if `export *` hides the list.
- * @param {any} program No declaration in it hides an import. @param {ReturnType<typeof import("./syntax.mjs").analyse>} found
+ * @param {any} program @param {ReturnType<typeof import("./syntax.mjs").analyse>} found
  */
 export function linkModule(program, { references, assigned, statementStarts }) {
   /** @type {Edit[]} */

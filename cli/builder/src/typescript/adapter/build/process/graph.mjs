@@ -1,6 +1,6 @@
 // Compiles files and resolves their imports. Both results are cached, so that an edit costs only the work for its file.
 
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, extname, join, relative, resolve } from "node:path";
 import { digest, readIfPresent } from "../install.mjs";
 import { builtinSource, isPlainHonoServer, NEEDS_WEBSOCKETS, PROCESS_PACKAGES, whyUnsupported } from "../modules.mjs";
@@ -55,6 +55,8 @@ export class Graph {
   #tools;
   /** @type {Promise<{ context: import("esbuild").BuildContext, build: import("esbuild").PluginBuild }> | undefined} */
   #resolver;
+  /** @type {Map<string, Promise<import("esbuild").ResolveResult>>} */
+  #found = new Map();
   /** @type {ReturnType<typeof metadataCompiler> | undefined} */
   #metadata;
   /** Changes with any TypeScript file of the project. */
@@ -83,6 +85,19 @@ export class Graph {
     return { context, build: builds[0] };
   }
 
+  /**
+   * Each call of the bundler reads all directories again, so it gets only the names that are new and not plain.
+   * @param {string} specifier @param {string} importer @param {import("./syntax.mjs").ImportKind} kind @param {string} key
+   */
+  #find(specifier, importer, kind, key) {
+    const plain = !isOwn(importer) && /^\.\.?\/.*\w$/.test(specifier) ? ["", ".js"].map((suffix) => resolve(dirname(importer), specifier + suffix)) : [];
+    const path = plain.find((one) => existsSync(one) && lstatSync(one).isFile());
+    if (path) return { path, external: false };
+    const found = this.#found.get(key) ?? (this.#resolver ??= this.#startResolver()).then(({ build }) => build.resolve(specifier, { kind, resolveDir: resolve(dirname(importer)) }));
+    this.#found.set(key, found);
+    return found;
+  }
+
   /** @param {string} specifier @param {string} importer @param {import("./syntax.mjs").ImportKind} kind @returns {Promise<string>} */
   async resolve(specifier, importer, kind) {
     const builtin = builtinSource(specifier, "process");
@@ -94,8 +109,7 @@ export class Graph {
     const known = this.#cache.targets[key];
     if (known && existsSync(known)) return known;
 
-    const { build } = await (this.#resolver ??= this.#startResolver());
-    const { path, external } = await build.resolve(specifier, { kind, resolveDir: resolve(dirname(importer)) });
+    const { path, external } = await this.#find(specifier, importer, kind, key);
     // Many clients import these for an optional feature. A connection fails when it is made.
     const reason = NEEDS_WEBSOCKETS.test(specifier) && !isOwn(importer) ? undefined : whyUnsupported(specifier, path, "process");
     if (reason || external || !path.startsWith("/")) return `!${reason ?? `Cannot find module '${specifier}'`}`;

@@ -51,7 +51,9 @@ async function unlessCurrent(result, stamp, inputs, make) {
 /** @param {string} given The entry file. @param {string} toolchain @param {(name: string) => Promise<any>} load @param {string[]} variables */
 export async function buildProcess(given, toolchain, load, variables) {
   const entry = relative(".", realpathSync(given));
-  const files = [...projectFiles(), ...generatedFiles(entry)];
+  /** @type {string[]} */
+  const directories = [];
+  const files = [...projectFiles(".", directories), ...generatedFiles(entry)];
   const contents = (/** @type {RegExp} */ pattern) => files.filter((path) => pattern.test(path)).map(readIfPresent);
   const tools = digest(toolchain, adapterDigest("build"));
   const installed = readIfPresent(".euston/typescript-packages");
@@ -94,6 +96,6 @@ export async function buildProcess(given, toolchain, load, variables) {
     writeArchive("shared/compiled-packages", graph, shared);
   });
   rmSync(join(OUTPUT, "files/app"), { recursive: true, force: true });
-  copyProject(files);
+  copyProject(files, directories);
   writeArchive("files/compiled", graph, project, names);
 }

@@ -105,7 +105,7 @@ export async function plan(graph, entry, files, commands) {
   const ownScripts = files.filter(isScript);
   const named = [...words].map((word) => (Object.hasOwn(bins, word) ? bins[word] : normalize(word))).filter((path) => ownScripts.includes(path) || Object.values(bins).includes(path));
   // For `node -e`, `node -r` and imports by a computed name.
-  const specifiers = [...installed, ...[...words, "dotenv/config"].filter((word) => installed.includes(packageName(word)))];
+  const specifiers = [...installed, ...installed.map((name) => `${name}/package.json`), ...[...words, "dotenv/config"].filter((word) => installed.includes(packageName(word)))];
   const packages = Object.fromEntries(await Promise.all(specifiers.map(async (name) => {
     const target = await graph.resolve(name, "package.json", "require-call");
     return [name, target.startsWith("!") ? await graph.resolve(name, "package.json", "dynamic-import") : target];
@@ -141,6 +141,6 @@ export async function plan(graph, entry, files, commands) {
     readers: [...new Set([...all.flatMap((path) => (graph.unit(path).readsFiles && packageRoot(path)) || []), ...[...used].flatMap((path) => locatedPackages(graph, path))])],
     interfaces: [...new Set(all.flatMap((path) => graph.unit(path).imports.map(({ target }) => target)).filter((target) => INTERFACE.test(target)))].sort(),
     needsSockets,
-    names: { packages, bins, scripts, packageVariables: { npm_package_name: ownName, npm_package_version: version }, startsServer: { fetch: starts("fetch"), listen: starts("listen") } },
+    names: { classes: Object.assign({}, ...all.map((path) => graph.unit(path).classes)), packages, bins, scripts, packageVariables: { npm_package_name: ownName, npm_package_version: version }, startsServer: { fetch: starts("fetch"), listen: starts("listen") } },
   };
 }

@@ -23,10 +23,22 @@ function literalText(node) {
   return typeof node?.value === "string" ? node.value : undefined;
 }
 
+/** The range in which a declaration's name is visible, in strict code. @param {Node} node @param {Node[]} ancestors */
+function scopeOf(node, ancestors) {
+  if (node.type.endsWith("Expression")) return node;
+  const kinds = ancestors.at(-1).kind === "var" ? /Function|^(StaticBlock|Program)$/ : /^(Block|For|SwitchStatement|StaticBlock|Program)/;
+  const scope = ancestors.findLast(({ type }) => kinds.test(type));
+  return scope.type.includes("Function") ? scope.body : { start: scope.discriminant?.end ?? scope.start, end: scope.end };
+}
+
 /** @param {Node} program */
 export function analyse(program) {
   /** @type {Set<string>} */
   const imported = new Set(program.body.flatMap((/** @type {Node} */ node) => (node.type === "ImportDeclaration" ? node.specifiers.map((/** @type {Node} */ one) => one.local.name) : [])));
+  /** The declarations that hide an import. @type {{ name: string, scope: Node }[]} */
+  const hidden = [];
+  /** @type {Node[]} */
+  const ancestors = [];
   const found = {
     /** @type {{ specifier: string, kind: ImportKind, start: number, isEager: boolean }[]} */
     imports: [],
@@ -34,7 +46,7 @@ export function analyse(program) {
     references: [],
     /** `import.meta`, `import()`, and regular expressions that the engine cannot compile. @type {Node[]} */
     unsupported: [],
-    /** Of variables and properties. @type {Set<string>} */
+    /** Of variables and properties. A use of the module's path counts as `__filename`. @type {Set<string>} */
     names: new Set(),
     /** @type {Set<string>} */
     assigned: new Set(),
@@ -46,9 +58,12 @@ export function analyse(program) {
     paths: new Set(),
     /** The arguments of `require.resolve`. @type {string[]} */
     located: [],
+    /** Strings with `\p{…}`. @type {string[]} */
+    patterns: [],
+    /** The calls of `RegExp` that may get one. @type {Node[]} */
+    patternCalls: [],
     hasComputedImport: false,
     hasDecorator: false,
-    hidesImport: false,
     hasTopLevelAwait: false,
   };
 
@@ -56,9 +71,12 @@ export function analyse(program) {
   function visit(node, parent, key, isEager, isTopLevel) {
     const { type, start } = node;
     // Bundlers write this for a literal that their target lacks.
-    if (node.callee?.name === "RegExp" && node.arguments.length === 2 && node.arguments.every(literalText)) node.regex = { pattern: literalText(node.arguments[0]), flags: literalText(node.arguments[1]) };
+    const [pattern, flags] = node.callee?.name === "RegExp" && node.arguments.length === 2 ? node.arguments.map(literalText) : ["", ""];
+    if (pattern && flags) node.regex = { pattern, flags };
+    else if (/[uv]/.test(flags ?? "u")) found.patternCalls.push(node);
     if (type === "Identifier") {
       found.names.add(node.name);
+      if (node.name === "module" && (key === "arguments" || /^(filename|path)$/.test(parent.property?.name))) found.names.add("__filename");
       const isName = key === "label" || ((key === "key" || key === "property") && !parent.computed) || /^(Import\w*|Export)Specifier$|^ExportAll/.test(parent.type);
       if (!isName && imported.has(node.name)) found.references.push({ node, isCalled: key === "callee" || key === "tag", isShorthand: Boolean(parent.shorthand) });
       return;
@@ -73,24 +91,31 @@ export function analyse(program) {
     if (specifier !== undefined && isRequire && node.callee.property) found.located.push(specifier);
     const text = type === "TemplateElement" ? node.value.cooked : node.value;
     if (typeof text === "string" && PATH.test(text) && found.imports.at(-1)?.start !== parent.start) found.paths.add(text);
+    if (typeof text === "string" && !parent.regex && /\\p\{/i.test(node.value.raw ?? text)) found.patterns.push(node.value.raw ?? text);
     if (node.id?.name && (/^(Class|Function)/.test(type) || /Class|Function/.test(node.init?.type))) found.definitions.add(node.id.name);
     if (type === "Decorator") found.hasDecorator = true;
     if (type === "ImportExpression" || node.meta?.name === "import" || hasUnicodeProperties(node)) found.unsupported.push(node);
     if (type === "ExpressionStatement") found.statementStarts.add(start);
     if (isTopLevel && (type === "AwaitExpression" || node.await)) found.hasTopLevelAwait = true;
     if (/^(AssignmentE|UpdateE|ForIn|ForOf)/.test(type)) for (const name of patternNames(node.left ?? node.argument)) found.assigned.add(name);
-    if (imported.size > 0) found.hidesImport ||= [node.id, node.param, ...(node.params ?? [])].flatMap(patternNames).some((name) => imported.has(name));
+    if (imported.size > 0 && (node.id || node.param || node.params)) {
+      for (const name of patternNames(node.id)) if (imported.has(name)) hidden.push({ name, scope: scopeOf(node, ancestors) });
+      for (const name of [node.param, ...(node.params ?? [])].flatMap(patternNames)) if (imported.has(name)) hidden.push({ name, scope: node });
+    }
 
     isEager &&= !CONDITIONAL.test(type);
     isTopLevel &&= !type.includes("Function");
+    ancestors.push(node);
     for (const name in node) {
       const value = node[name];
       if (Array.isArray(value)) {
         for (const child of value) if (child) visit(child, node, name, isEager, isTopLevel);
       } else if (value?.type) visit(value, node, name, isEager, isTopLevel);
     }
+    ancestors.pop();
   }
 
   visit(program, undefined, "", true, true);
+  found.references = found.references.filter(({ node }) => !hidden.some(({ name, scope }) => name === node.name && scope.start <= node.start && node.end <= scope.end));
   return found;
 }

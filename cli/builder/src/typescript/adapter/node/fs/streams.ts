@@ -1,6 +1,7 @@
 // The streams of `node:fs`. Their constructors are functions, because graceful-fs calls them on its own objects.
 
 import { finished, Readable, Writable } from "node:stream";
+import { notSupported } from "../missing.ts";
 import { close, fileCalls, type Given, open, optionsOf, read, write } from "./descriptors.ts";
 import { invalidArgument, type Path, textOf } from "./mounts.ts";
 
@@ -23,6 +24,7 @@ function initialize(stream: object, Base: typeof Readable | typeof Writable, pat
   const { fd = null, flags = defaultFlags, start, end, autoClose = true, flush, encoding, highWaterMark = 65_536, emitClose, signal } = optionsOf(given);
   for (const [name, value] of Object.entries({ start, end })) if (value !== undefined && typeof value !== "number") throw invalidArgument(name, "of type number");
   if (!(Number(start ?? 0) >= 0 && Number(start ?? 0) <= Number(end ?? Infinity))) throw Object.assign(new RangeError('The value of "start" is out of range'), { code: "ERR_OUT_OF_RANGE" });
+  if (optionsOf(given).fs) throw notSupported("the option fs of a file stream");
   const handle = typeof fd === "object" ? (fd as Handle | null) : null;
   Object.assign(stream, { path: fd === null ? textOf(path) : undefined, fd: handle?.fd ?? fd, flags, start, pos: start, autoClose, _handle: handle, _flushes: Boolean(flush) });
   Reflect.apply(Base, stream, [{ encoding, defaultEncoding: encoding, highWaterMark, emitClose, signal, autoDestroy: autoClose }]);
@@ -63,7 +65,7 @@ Object.assign(ReadStream.prototype as object, {
     const bytes = Buffer.alloc(Math.max(Math.min(size, this.end + 1 - (this.pos ?? this.bytesRead)), 0));
     const count = read(this.fd as number, bytes, 0, null, this.pos);
     if (this.pos !== undefined) this.pos += count;
-    process.nextTick(() => ((this.bytesRead += count), this.push(count > 0 ? bytes.subarray(0, count) : null)));
+    process.nextTick(() => ((this.bytesRead += count), this.push(count === 0 ? null : count < bytes.length ? Buffer.from(bytes.subarray(0, count)) : bytes)));
   },
   close(this: Input, done?: Done): void {
     if (done) finished(this, done);

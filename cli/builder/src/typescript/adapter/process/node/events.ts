@@ -2,6 +2,7 @@
 
 import { completeEvents } from "#std/events.js";
 import type NodeEmitter from "node:events";
+import { inspect } from "../../runtime/inspect.ts";
 
 type Listener = (...args: unknown[]) => unknown;
 type Emitter = NodeEmitter & { _events?: Record<string | symbol, Listener | Listener[] | undefined>; _eventsCount: number; [CAPTURES]?: boolean };
@@ -9,7 +10,6 @@ type Target = Pick<NodeEmitter, "on" | "removeListener" | "listeners"> | EventTa
 type Options = { signal?: AbortSignal; close?: string[] };
 
 const Base = require("events/events.js") as typeof NodeEmitter;
-const baseEmit = Base.prototype.emit;
 const CAPTURES = Symbol("kCapture");
 const errorMonitor = Symbol("events.errorMonitor");
 const captureRejectionSymbol = Symbol.for("nodejs.rejection");
@@ -37,10 +37,19 @@ function capture(emitter: Emitter, result: unknown, type: string | symbol, args:
   Promise.resolve(result).catch((error: unknown) => process.nextTick(() => (handler ? handler.call(emitter, error, type, ...args) : report(error))));
 }
 
+function throwUnhandled(context: unknown): never {
+  throw context instanceof Error ? context : Object.assign(new Error(`Unhandled error. (${inspect(context)})`), { code: "ERR_UNHANDLED_ERROR", context });
+}
+
+function listenerCount(this: Emitter, type: string | symbol, listener?: Listener): number {
+  const found = listener ? this.listeners(type).filter((one) => one === listener) : this._events?.[type];
+  return typeof found === "function" ? 1 : (found?.length ?? 0);
+}
+
 function emit(this: Emitter, type: string | symbol, ...args: unknown[]): boolean {
   if (type === "error" && this._events?.[errorMonitor]) this.emit(errorMonitor, ...args);
   const found = this._events?.[type];
-  if (found === undefined) return type === "error" && baseEmit.call(this, type, ...args);
+  if (found === undefined) return type === "error" && throwUnhandled(args[0]);
   const listeners = typeof found === "function" ? [found] : found.slice();
   for (let i = 0; i < listeners.length; i++) {
     const result = listeners[i].apply(this, args);
@@ -87,7 +96,7 @@ function on(target: Target, type: string, options?: Options): AsyncIterableItera
   return iterator;
 }
 
-EventEmitter.prototype = Object.assign(Base.prototype, { constructor: EventEmitter, emit });
+EventEmitter.prototype = Object.assign(Base.prototype, { constructor: EventEmitter, emit, listenerCount });
 Object.defineProperties(EventEmitter, { name: { value: "EventEmitter" }, defaultMaxListeners: Object.getOwnPropertyDescriptor(Base, "defaultMaxListeners") as PropertyDescriptor });
 
 export default Object.assign(EventEmitter, completeEvents({ EventEmitter } as never), {

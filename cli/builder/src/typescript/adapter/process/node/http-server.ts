@@ -10,7 +10,9 @@ import { ServerResponse } from "./http-response.ts";
 
 export { ServerResponse };
 
-const UNREPORTED = ["upgrade", "connect", "checkContinue"];
+function warnIfUnreported(event: string | symbol): void {
+  if (event === "upgrade" || event === "connect" || event === "checkContinue") console.warn(`warning: an HTTP server never emits "${event}" in a sandbox, because the node has the connections`);
+}
 
 export function peerOf(address: string): { remoteAddress: string; remoteFamily: string } {
   return { remoteAddress: address || "127.0.0.1", remoteFamily: address.includes(":") ? "IPv6" : "IPv4" };
@@ -56,7 +58,7 @@ export class Server extends EventEmitter {
     if (secured) throw codedError("ENOTSUP", `the server's option ${secured} is not supported, because the gateway terminates TLS; use http.createServer`);
     const listener = args.find((argument) => typeof argument === "function");
     if (listener) this.on("request", listener as () => void);
-    this.on("newListener", (event: string) => UNREPORTED.includes(event) && console.warn(`warning: an HTTP server never emits "${event}" in a sandbox, because the node has the connections`));
+    this.on("newListener", (event: string) => this.listening && warnIfUnreported(event));
   }
 
   get listening(): boolean {
@@ -70,6 +72,7 @@ export class Server extends EventEmitter {
     const options = (args[0] ?? {}) as { port?: unknown; host?: string; signal?: AbortSignal };
     try {
       this.#listener = listen((exchange) => this._serve(exchange), Number(options.port ?? args[0]) || 0)._update(true, this.#isReferenced);
+      this.eventNames().forEach(warnIfUnreported);
       options.signal?.addEventListener("abort", () => this.close());
       nextTick(() => this.emit("listening"));
     } catch (error) {

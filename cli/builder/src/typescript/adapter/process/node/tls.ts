@@ -180,6 +180,15 @@ class TLSSocket extends Socket {
     return this.#negotiated && { name: this.#negotiated.cipher, standardName: this.#negotiated.cipher, version: this.#negotiated.version };
   }
 
+  /** A program cannot pass a session to the host, so it always checks the peer. */
+  isSessionReused(): boolean {
+    return false;
+  }
+
+  getSession(): undefined {
+    return undefined;
+  }
+
   /** The host never renegotiates. */
   disableRenegotiation(): void {}
 

@@ -31,6 +31,7 @@ export default {
   isBuffer: (value: unknown) => Buffer.isBuffer(value),
   isPrimitive: (value: unknown) => Object(value) !== value,
   isObject: (value: unknown) => typeof value === "object" && value !== null,
+  log: (...values: unknown[]) => console.log(`${new Date().toUTCString().replace(/^.{5}0?(\d+ \w+) \d+( \S+).*/, "$1$2")} - ${format(...values)}`),
   _extend: Object.assign,
   TextDecoder,
   TextEncoder,

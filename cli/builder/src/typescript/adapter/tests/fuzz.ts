@@ -1,0 +1,47 @@
+// The fuzz target of the runtime's parsers. The first byte selects one. See docs/internals/fuzzing.md.
+
+import assert from "node:assert/strict";
+import net from "node:net";
+import { CommandError, interpret, splitWords } from "../process/command.ts";
+import { formatHeaders, parseHeaders } from "../process/headers.ts";
+import { isIP } from "../process/network/addresses.ts";
+import { readResponse } from "../process/network/http1.ts";
+import { searchParamsOf } from "../process/search-params.ts";
+import { parseStatements } from "../process/sqlite/text.ts";
+
+/** The response or the kind of failure, if the bytes arrive in parts of this size. */
+async function receive(bytes: Buffer, size: number): Promise<unknown> {
+  let [offset, content] = [0, ""];
+  try {
+    const { status, headers, body } = await readResponse({ read: async () => (offset < bytes.length ? bytes.subarray(offset, (offset += size)) : undefined), cancel() {} }, "GET");
+    assert.deepEqual(parseHeaders(formatHeaders(headers)), headers);
+    for (let chunk = await body.read(); chunk; chunk = await body.read()) content += Buffer.from(chunk).toString("hex");
+    return [status, headers, content];
+  } catch (error) {
+    const { code } = error as { code: string };
+    if (code !== "EPROTO" && code !== "ECONNRESET") throw error;
+    return code;
+  }
+}
+
+function checkCommand(script: string): void {
+  try {
+    interpret(["npm", "start"], { entry: "a.js", bins: {}, scripts: Object.assign(Object.create(null), { start: script }), find: (path) => path });
+    assert.ok(splitWords(script)?.length);
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+  }
+}
+
+/** A seed and a check. */
+export const TARGETS: [string, (text: string, bytes: Buffer) => unknown][] = [
+  ["HTTP/1.1 200 OK\r\na: b\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n", async (_, bytes) => assert.deepEqual(await receive(bytes, 3), await receive(bytes, bytes.length))],
+  ["::ffff:1.2.3.4%e", (text) => assert.equal(isIP(text), net.isIP(text))],
+  ["a=b+c&%C3%AB=%2", (text) => assert.deepEqual([...searchParamsOf(new URL(`http://a?${text}`))], [...new URL(`http://a?${text}`).searchParams])],
+  ["A='b c' node --no-warnings -r d --env-file=e a.js", checkCommand],
+  ["SELECT ';', ?2, :a /* ; */; CREATE TRIGGER t BEGIN [;]; END; -- ;", (text) => parseStatements(text).forEach((one) => assert.deepEqual(parseStatements(one.text), [one]))],
+];
+
+export async function fuzz(data: Buffer): Promise<void> {
+  await TARGETS[(data[0] ?? 0) % TARGETS.length][1](data.toString("utf8", 1), data.subarray(1));
+}
