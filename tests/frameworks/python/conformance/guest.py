@@ -91,10 +91,12 @@ if sys.argv[1] == "unpack":
     sys.exit()
 name, _, variant = sys.argv[1].partition(":")
 sys.path.append(LIBRARY)
+sys.dont_write_bytecode = False
 os.chdir(tempfile.mkdtemp())
 support: Any = importlib.import_module("test.support")
 # On WASI, the tests would skip everything with sockets or threads. They still skip what needs the internet.
 support.has_socket_support, support.use_resources, support.verbose = True, {}, 0
+support.is_wasi = name != "selectors"
 support.SHORT_TIMEOUT = support.LONG_TIMEOUT = support.LOOPBACK_TIMEOUT = 3
 vars(importlib.import_module("test.support.threading_helper"))["can_start_thread"] = True
 # With a handler, each wait passes through the reactor.

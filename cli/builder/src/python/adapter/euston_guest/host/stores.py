@@ -24,6 +24,9 @@ else:
 
 T = TypeVar("T")
 
+# As a frozen dataclass, it would break code that edits a chain of exceptions, such as unittest.
+Err.__setattr__ = Exception.__setattr__
+
 VALUES: dict[type, Callable[[Any], Any]] = {
     int: sqlite.Value_Integer,
     float: sqlite.Value_Real,
