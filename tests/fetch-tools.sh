@@ -66,6 +66,7 @@ expire frameworks/python tests/frameworks/python/fetch.sh cli/builder/src/python
 prepare tests/frameworks/python/fetch.sh "$tools/frameworks/python" "${python_flags[@]}"
 expire frameworks/typescript tests/frameworks/typescript/fetch.sh cli/builder/src/typescript/adapter/{build.mjs,build}
 prepare tests/frameworks/typescript/fetch.sh "$tools/frameworks/typescript" "${typescript_flags[@]}"
+[[ $* != --extended ]] || prepare tests/frameworks/node/fetch.sh "$tools"
 expire frameworks/tokio tests/frameworks/tokio/Cargo.lock cli/builder/src/tokio/adapter/{overlay,runtime}
 prepare tests/frameworks/tokio/fetch.sh "$tools/frameworks/tokio" "$@"
 exit "$status"

@@ -16,6 +16,7 @@ mod python;
 pub mod run;
 mod rust;
 pub mod server_code;
+mod shell;
 mod site;
 pub mod template;
 mod tokio;

@@ -92,6 +92,10 @@ impl Build {
     /// # Errors
     /// If a command fails, or takes more than an hour.
     pub async fn run(&self) -> anyhow::Result<()> {
+        // A command may use the adapter's scripts.
+        if let Some(build) = &self.adapter {
+            adapter::install(&build.directory, build.adapter)?;
+        }
         for (directory, command) in &self.commands {
             eprintln!("Building: {}", command.trim().replace('\n', "\n          "));
             let mut shell = Command::new("/bin/sh");
@@ -101,7 +105,6 @@ impl Build {
         }
         if let Some(build) = &self.adapter {
             eprintln!("Building: {}", build.entry);
-            adapter::install(&build.directory, build.adapter)?;
             for command in adapter::commands(build.adapter, &build.entry, &build.environment)? {
                 if let Err(error) = run(&build.directory, command).await {
                     print_missing_tools(build.adapter).await;

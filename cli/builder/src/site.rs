@@ -7,7 +7,7 @@ use anyhow::bail;
 use crate::handler::Handler;
 use crate::server_code;
 use crate::tree::{self, Tree, is_within, join, setting};
-use crate::typescript::detect::Package;
+use crate::typescript::detect::{Package, started};
 
 #[derive(Debug)]
 pub(crate) struct Site {
@@ -98,6 +98,11 @@ const BESIDE_HANDLER: &[&str] = &["public", "frontend", "client", "web", "www"];
 const SERVES_FILES: &[&str] = &[
     "express.static(",
     "serveStatic(",
+    "@fastify/static",
+    "koa-static",
+    "koa-send",
+    "useStaticAssets(",
+    "ServeStaticModule",
     ".sendFile(",
     "StaticFiles(",
     "FileResponse(",
@@ -114,12 +119,30 @@ const ALONE: &[&str] = &[
 /// # Errors
 /// If the site would have server code.
 pub(crate) fn find(tree: &Tree, handler: Option<&Handler>) -> anyhow::Result<Option<Site>> {
+    let (own, start) = handler.and_then(|handler| started(tree, handler)).unzip();
+    let own = own.map(|package| package.directory);
+    if let Some(start) = start.filter(|start| start.kind.is_some()) {
+        return Ok(start.client.zip(own).map(|(client, directory)| Site {
+            kind: "its client's files",
+            directory: join(directory, &client),
+            command: None,
+            is_single_page: false,
+            warnings: Vec::new(),
+        }));
+    }
     let packages = Package::all(tree);
     // A documentation site is not the application's front end.
     let mut packages = packages
         .iter()
         .filter(|package| handler.is_none() || !is_within(package.directory, "docs"));
-    if let Some((package, site)) = packages.find_map(|one| Some((one, front_end(tree, one)?))) {
+    if let Some((package, mut site)) = packages.find_map(|one| Some((one, front_end(tree, one)?))) {
+        if own == Some(package.directory) {
+            // One build makes both, perhaps in one directory.
+            if serves_files(tree) {
+                return Ok(None);
+            }
+            site.command = None;
+        }
         check_settings(tree, package, site.kind)?;
         return Ok(Some(site));
     }
@@ -140,7 +163,7 @@ fn check_settings(tree: &Tree, package: &Package<'_>, kind: &str) -> anyhow::Res
             tree::find(&files, &["adapter-static"]),
         ) {
             bail!(
-                "{place}: {kind} builds a server, which Euston cannot run and must not publish as files. For a static site, {remedy}"
+                "{place}: {kind} builds a server, which must not be published as files. To run it, build it for Node.js and run `euston init` in its directory. For a static site, {remedy}"
             );
         }
     }
@@ -200,15 +223,15 @@ fn vite_output(tree: &Tree, package: &Package<'_>) -> Option<String> {
     tree.has(&join(&root, "index.html")).then_some(output)
 }
 
+/// Such a handler may protect the files, or use them as templates.
+fn serves_files(tree: &Tree) -> bool {
+    let sources = tree.sources(&["py", "js", "mjs", "cjs", "ts"]);
+    tree::find(&sources, SERVES_FILES).is_some()
+}
+
 fn plain(tree: &Tree, handler: Option<&Handler>) -> Option<Site> {
-    // Such a handler may protect the files, or use them as templates.
-    if handler.is_some()
-        && tree::find(
-            &tree.sources(&["py", "js", "mjs", "cjs", "ts"]),
-            SERVES_FILES,
-        )
-        .is_some()
-    {
+    // A server without a framework reads its files in ways that are not recognised.
+    if handler.is_some_and(|handler| handler.kind == "Node.js" || serves_files(tree)) {
         return None;
     }
     let is_site = |directory: &&&str| {
@@ -230,7 +253,7 @@ fn plain(tree: &Tree, handler: Option<&Handler>) -> Option<Site> {
         let has = |script: &&str| package.json["scripts"].get(script).is_some();
         let script = ["build", "start"].into_iter().find(has)?;
         Some(format!(
-            "{}: its `{script}` script is of no known tool and does not run, so {directory} is published as it is. For a build, set `command` under [build], and its output under [static]. A server must use Hono, Express or `export default {{ fetch }}`",
+            "{}: its `{script}` script is of no known tool and does not run, so {directory} is published as it is. For a build, set `command` under [build], and its output under [static]. For a server, set `adapter` and `entry` under [build]",
             join(package.directory, "package.json")
         ))
     });

@@ -46,6 +46,7 @@ const READ: &[&str] = &[
     "toml",
     "txt",
     "package.json",
+    "ecosystem.config.json",
     "wrangler.json",
     "wrangler.jsonc",
     "Procfile",

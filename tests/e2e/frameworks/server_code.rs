@@ -30,7 +30,7 @@ fn no_command_publishes_server_code() {
         "package.json",
         r#"{"scripts": {"build": "astro build"}, "dependencies": {"astro": "5"}}"#,
     );
-    write("astro.config.mjs", "import node from '@astrojs/node';");
+    write("astro.config.mjs", "import a from '@astrojs/cloudflare';");
     check("init", Some("astro.config.mjs:1: Astro builds a server"));
     assert!(!dir.path().join("euston.toml").exists());
 

@@ -12,6 +12,7 @@ use crate::project::{FILE, workload_name};
 use crate::python::detect::needs_handler_mode;
 use crate::site::{self, Site};
 use crate::tree::{Tree, depth, extension};
+use crate::typescript::detect::started;
 
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -46,11 +47,16 @@ impl Plan {
         };
         if handler.is_none() && site.is_none() {
             bail!(
-                "found no Go or tokio program, no ASGI or WSGI application, no Hono, Express or `export default {{ fetch }}`, no axum, no index.html and no {MANIFEST_FILE}. \
+                "found no Go or tokio program, no ASGI or WSGI application, no Node.js server or `export default {{ fetch }}`, no axum, no index.html and no {MANIFEST_FILE}. \
                  Write {FILE} by hand, or start with `euston new`"
             );
         }
-        let service = service.unwrap_or_default();
+        let mut service = service.unwrap_or_default();
+        if let Some((_, start)) = handler.and_then(|handler| started(tree, handler))
+            && !start.args.is_empty()
+        {
+            service.keys += &format!("args = {}\n", json!(start.args));
+        }
         let mut plan = Self {
             kinds: Vec::new(),
             text: render(&name(directory_name), handler, &service, site.as_ref()),

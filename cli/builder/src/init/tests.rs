@@ -139,6 +139,63 @@ fn the_entry_of_a_javascript_project_is_found() {
 }
 
 #[test]
+fn the_start_script_decides_what_runs() {
+    #[rustfmt::skip]
+    let cases = [
+        ("node server", "server.js", "", 0),
+        ("cross-env NODE_ENV=production nodemon --watch src ./server.js", "server.js", "", 0),
+        ("node .", "app.js", "", 0),
+        ("npm run build && node --env-file=.env dist/server.js", "dist/server.js", "", 0),
+        ("nest start", "dist/main.js", "", 0),
+        ("npm start", "dist/main.js", "", 0),
+        ("pm2 start ecosystem.config.json --no-daemon", "server.js", "", 0),
+        ("A=b node -r dotenv/config server.js --live", "server.js", "A=b node -r dotenv/config server.js --live", 0),
+        ("fastify start -l info app.js", "app.js", "fastify start -l info app.js", 0),
+        ("knex migrate:latest && node server.js", "server.js", "", 1),
+        ("node server.js --port $PORT", "server.js", "", 1),
+    ];
+    for (start, entry, args, warnings) in cases {
+        let scripts =
+            serde_json::json!({"build": "tsc", "start": start, "start:prod": "node dist/main"});
+        let package = format!(r#"{{"main": "app.js", "scripts": {scripts}}}"#);
+        let files = [
+            ("package.json", &*package),
+            ("app.js", "new Koa()"),
+            ("server.js", ""),
+            ("ecosystem.config.json", r#""script": "server.js""#),
+        ];
+        check_entry(&files, "Koa", entry);
+        let plan = plan(&files).unwrap();
+        let line = format!(
+            "args = {}",
+            serde_json::json!(Vec::from_iter(args.split(' ')))
+        );
+        let actual = plan.text.lines().find(|line| line.starts_with("args"));
+        assert_eq!(actual, (!args.is_empty()).then_some(&*line), "{start}");
+        assert!(plan.text.contains("&& npm run build"), "{start}");
+        assert_eq!(plan.warnings.len(), warnings, "{start}");
+    }
+}
+
+#[test]
+fn only_the_client_files_of_a_generated_server_are_static() {
+    let package = r#"{"scripts": {"build": "a"}, "dependencies": {"@react-router/serve": "7"}}"#;
+    #[rustfmt::skip]
+    let cases = [
+        ("astro.config.mjs", "'@astrojs/node'", "Astro", "dist", "server/entry.mjs"),
+        ("svelte.config.js", "'@sveltejs/adapter-node'\nout: 'o'", "SvelteKit", "o", "index.js"),
+        ("vite.config.ts", "", "React Router", "build", "server/index.js"),
+    ];
+    for (path, text, kind, output, entry) in cases {
+        check(
+            &[("package.json", package), (path, text)],
+            &format!("{kind}, its client's files"),
+            &format!(r#"entry = "{output}/{entry}"; directory = "{output}/client""#),
+        );
+    }
+}
+
+#[test]
 fn static_files_are_served_alone_or_beside_a_handler() {
     check(&[("index.html", "")], "a static site", r#"directory = ".""#);
     check(
@@ -268,12 +325,12 @@ fn what_cannot_work_is_named_with_its_place() {
             ("app.js", HONO),
             (
                 "package.json",
-                r#"{"dependencies": {"pg": "8", "mysql2": "3"}}"#,
+                r#"{"dependencies": {"pg": "8", "sqlite3": "5"}}"#,
             ),
             ("b/main.py", FASTAPI),
         ],
         &[
-            "mysql2: TCP and TLS work",
+            "sqlite3: it is native",
             "b/main.py: a project has one handler",
         ],
     );

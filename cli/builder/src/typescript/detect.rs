@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::start::Start;
 use crate::handler::{
     Build, Handler, Limit, NO_WEBSOCKETS, USE_WORKERS, code_warnings, package_warnings, shell_word,
 };
@@ -12,59 +13,51 @@ const EXTENSIONS: &[&str] = &["ts", "mts", "tsx", "js", "mjs", "cjs", "jsx"];
 /// Usual names of the entry, best first.
 const ENTRIES: &[&str] = &["app", "index", "server", "main", "worker"];
 
+/// The text that creates an application, and its framework. Those that use another precede it.
+const FRAMEWORKS: &[(&[&str], &str)] = &[
+    (&["NestFactory.create(", "NestFactory.create<"], "Nest"),
+    (&["new Hono", "new OpenAPIHono"], "Hono"),
+    (
+        &["express()", "(\"express\")()", "('express')()"],
+        "Express",
+    ),
+    (
+        &["Fastify(", "fastify(", "(\"fastify\")(", "('fastify')("],
+        "Fastify",
+    ),
+    (&["new Koa", "new koa"], "Koa"),
+];
+const SQLITE_FILES: &str =
+    "name its file under [stores], as in `sqlite-files = { \"app.db\" = \"default\" }`";
+
 const PACKAGES: &[Limit] = &[
     (
-        &[
-            "sharp",
-            "canvas",
-            "bcrypt",
-            "argon2",
-            "puppeteer",
-            "playwright",
-        ],
+        &["sharp", "canvas", "puppeteer", "playwright"],
         "native code cannot run; use a pure JavaScript alternative",
     ),
     (
-        &[
-            "better-sqlite3",
-            "sqlite3",
-            "@prisma/client",
-            "sequelize",
-            "typeorm",
-        ],
-        "it needs native code or a local file; use the replicated SQLite database, with `db` from \"euston\" or with Drizzle",
+        &["sqlite3"],
+        "it is native code; use better-sqlite3 or node:sqlite",
     ),
+    (&["better-sqlite3"], SQLITE_FILES),
     (
-        &[
-            "postgres",
-            "mysql",
-            "mysql2",
-            "mongodb",
-            "mongoose",
-            "redis",
-            "nodemailer",
-        ],
-        "TCP and TLS work, but this client is not tested, and may need a part of Node.js that is missing",
+        &["@prisma/client"],
+        "it needs native code or WebAssembly, also with a driver adapter",
     ),
     (
         &["ws", "socket.io", "express-ws", "@hono/node-ws"],
         NO_WEBSOCKETS,
     ),
-    (&["bull", "bullmq"], USE_WORKERS),
 ];
 const CODE: &[Limit] = &[
     (&["upgradeWebSocket", "WebSocketPair"], NO_WEBSOCKETS),
-    (&["child_process", "worker_threads"], USE_WORKERS),
     (
-        &["node:sqlite", "bun:sqlite"],
-        "a SQLite file cannot be opened; use the replicated database",
+        &["child_process", "worker_threads", "cluster.fork("],
+        USE_WORKERS,
     ),
+    (&["node:sqlite"], SQLITE_FILES),
     (
-        &["Intl."],
-        "the engine has no Intl; format dates and numbers with a library",
-    ),
-    (
-        &["Bun.", "Deno."],
+        &["Bun.", "Deno.", "bun:sqlite"],
         "this runtime's API is missing; use web APIs and `process.env`",
     ),
     (
@@ -125,6 +118,10 @@ impl<'a> Package<'a> {
         }
     }
 
+    pub(crate) fn script(&self, name: &str) -> Option<&str> {
+        self.json["scripts"][name].as_str()
+    }
+
     pub(crate) fn has(&self, name: &str) -> bool {
         ["dependencies", "devDependencies"]
             .iter()
@@ -153,8 +150,19 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
         );
         Some((rank, *path, kind))
     });
-    let (_, path, kind) = candidates.min()?;
     let packages = Package::all(tree);
+    let found = candidates.min().map(|(_, path, kind)| (path, kind));
+    let top = packages
+        .first()
+        .filter(|package| package.directory.is_empty());
+    let top = top.and_then(|package| Start::read(tree, package));
+    let (path, kind) = match top {
+        Some(Start {
+            kind: Some(kind), ..
+        }) => ("package.json", kind),
+        Some(start) if found.is_none() => ("package.json", other_server(&start, &sources)?),
+        _ => found?,
+    };
     let package = packages
         .iter()
         .rfind(|package| is_within(path, package.directory));
@@ -165,16 +173,27 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     sources
         .retain(|(own, _)| is_within(own, parent(path)) && (*own == path || !own.ends_with("sx")));
     warnings.extend(code_warnings(CODE, &sources));
+    let start = package.and_then(|package| Start::read(tree, package));
+    let script = package.and_then(|package| package.script("build"));
+    // Without a `start` script, the adapter compiles the source itself.
+    let script = script.filter(|_| start.is_some()).map(|_| "build");
+    let before = package.and_then(|package| match package.directory {
+        "" => script.map(|_| BUILD.to_owned()),
+        // The adapter installs only the packages at the top.
+        _ => Some(package.command(tree, script)),
+    });
+    let mut entry = path.to_owned();
+    if let Some((package, start)) = package.zip(start) {
+        entry = join(package.directory, &start.entry);
+        warnings.extend(start.warnings);
+    }
     Some(Handler {
         kind,
         path: path.to_owned(),
         build: Build::Adapter {
             adapter: Adapter::Typescript,
-            // The adapter installs only the packages at the top.
-            before: package
-                .filter(|package| !package.directory.is_empty())
-                .map(|package| package.command(tree, None)),
-            entry: path.to_owned(),
+            before,
+            entry,
             port: None,
             protocol: None,
         },
@@ -182,20 +201,34 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     })
 }
 
+/// The package whose `start` script or framework runs the handler.
+pub(crate) fn started<'a>(tree: &'a Tree, handler: &Handler) -> Option<(Package<'a>, Start)> {
+    let Build::Adapter { entry, .. } = &handler.build else {
+        return None;
+    };
+    Package::all(tree).into_iter().find_map(|package| {
+        let start = Start::read(tree, &package)?;
+        (join(package.directory, &start.entry) == *entry).then_some((package, start))
+    })
+}
+
+/// The kind of a server whose code creates no known application.
+fn other_server(start: &Start, sources: &[(&str, &str)]) -> Option<&'static str> {
+    if start.args.iter().any(|word| word == "fastify") {
+        return Some("Fastify");
+    }
+    tree::find(sources, &["createServer("]).map(|_| "Node.js")
+}
+
+/// The adapter's installer follows the lock file, and notices when that changes.
+const BUILD: &str = "node .euston/typescript/install.mjs && npm run build";
 const FETCH: &str = "a fetch handler";
 
 /// The kind of application that a file creates.
 fn framework(text: &str) -> Option<&'static str> {
     let has = |parts: &[&str]| tree::find(&[("", text)], parts).is_some();
-    if has(&["new Hono", "new OpenAPIHono"]) {
-        return Some("Hono");
-    }
-    if has(&[
-        "express()",
-        "require(\"express\")()",
-        "require('express')()",
-    ]) {
-        return Some("Express");
+    if let Some((_, kind)) = FRAMEWORKS.iter().find(|(parts, _)| has(parts)) {
+        return Some(kind);
     }
     let (_, exported) = text.split_once("export default {")?;
     // A property, unlike a call of the global function.

@@ -1,6 +1,7 @@
 //! TypeScript and JavaScript.
 
 pub(crate) mod detect;
+mod start;
 
 use crate::language::{EmbeddedAdapter, Language, template};
 use crate::toolchain::{Missing, Probe, version};

@@ -13,6 +13,9 @@ import { isFile, manifestIn } from "./graph.mjs";
 
 /** Larger files are compilers or bundles for browsers, and are compiled only for the entry and for commands of euston.toml. */
 const OPTIONAL_BYTES_MAX = 2 << 20;
+/** Often listed in `dependencies`, but no server loads them by a computed name. */
+const BUILD_TOOLS = /^(astro|@astrojs\/.*|vite|nodemon|pm2|tailwindcss|typescript)$/;
+const BUILD_SETTINGS = /(^|\/)(astro|eslint|next|postcss|svelte|tailwind|vite|vitest|webpack)\.config\.\w+$/;
 
 /** @param {string} path */
 function isScript(path) {
@@ -94,7 +97,7 @@ function startupImports(graph, path, seen = new Set()) {
 /** @param {Graph} graph @param {string} entry @param {string[]} files Those of the project. @param {string[][]} commands Those of euston.toml. */
 export async function plan(graph, entry, files, commands) {
   const { dependencies = {}, optionalDependencies, devDependencies = {}, scripts = {}, name: ownName, version } = manifestIn(".") ?? {};
-  const installed = Object.keys({ ...dependencies, ...optionalDependencies });
+  const installed = Object.keys({ ...dependencies, ...optionalDependencies }).filter((name) => !BUILD_TOOLS.test(name));
   const words = new Set(commands.flat());
   for (const word of words) for (const inner of typeof scripts[word] === "string" ? scripts[word].split(/\s+/) : []) words.add(inner);
   // The runtime treats these as `node`.
@@ -102,7 +105,7 @@ export async function plan(graph, entry, files, commands) {
 
   const allBins = [...installed, ...Object.keys(devDependencies)].flatMap((name) => binsOf(name).filter(([command, file]) => words.has(command) || (installed.includes(name) && isSmall(file))));
   const bins = Object.fromEntries(allBins);
-  const ownScripts = files.filter(isScript);
+  const ownScripts = files.filter((path) => isScript(path) && !BUILD_SETTINGS.test(path));
   const named = [...words].map((word) => (Object.hasOwn(bins, word) ? bins[word] : normalize(word))).filter((path) => ownScripts.includes(path) || Object.values(bins).includes(path));
   // For `node -e`, `node -r` and imports by a computed name.
   const specifiers = [...installed, ...installed.map((name) => `${name}/package.json`), ...[...words, "dotenv/config"].filter((word) => installed.includes(packageName(word)))];
@@ -115,7 +118,7 @@ export async function plan(graph, entry, files, commands) {
   const certain = await graph.reach([entry, ...named]);
   check(graph, certain);
   /** As after `npm install --omit=dev`. @param {{ specifier: string, target: string }} edge @param {string} importer */
-  const isAvailable = ({ specifier, target }, importer) => isSmall(target) && !(isOwn(importer) && packageName(specifier) in devDependencies && !installed.includes(packageName(specifier)));
+  const isAvailable = ({ specifier, target }, importer) => isSmall(target) && !BUILD_TOOLS.test(specifier) && !(isOwn(importer) && packageName(specifier) in devDependencies && !installed.includes(packageName(specifier)));
   const used = new Set([...certain, ...served, ...(await graph.reach(ownScripts.filter(isSmall), isAvailable))]);
   for (const path of used) {
     if (!graph.unit(path).computed) continue;

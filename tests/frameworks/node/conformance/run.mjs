@@ -1,0 +1,65 @@
+// Runs Node.js's own tests in a pod of the current cluster, and prints the table of docs/reference/conformance.md.
+//
+//   node run.mjs NODE_SOURCE PROJECT [MODULE...]
+//
+// It needs `euston`, `kubectl` and `unshare`. PROJECT is a scratch directory, and gets the output of each failed test in .failures.json.
+
+import { execFile, execFileSync } from "node:child_process";
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { inParallel } from "../harness.mjs";
+
+const MODULES = "assert async-local-storage buffer console crypto diagnostics-channel dns event fs http net os path perf process querystring readline stream string-decoder timers tls url util vm webcrypto zlib".split(" ");
+/** Node.js's internals and test runner, other processes and threads, and servers. */
+const OUT_OF_SCOPE = /^\/\/ Flags:|require\('(node:)?(internal\/|_|child_process|cluster|dgram|domain|inspector|test'|worker_threads)|createServer|\bServer\(|common\/(child_process|internet)|spawnPromisified/m;
+const TEST_MILLISECONDS = 30_000;
+
+const [source, project] = process.argv.slice(2, 4).map((path) => resolve(path));
+const modules = process.argv.length > 4 ? process.argv.slice(4) : MODULES;
+
+/** Nothing if the command succeeds. @param {string[]} command @returns {Promise<string | undefined>} */
+function failureOf([program, ...args]) {
+  const options = { cwd: project, timeout: TEST_MILLISECONDS, killSignal: "SIGKILL", env: { ...process.env, TMPDIR: join(project, ".tmp") } };
+  return new Promise((done) => execFile(program, args, options, (error, _, stderr) => done(error ? stderr.slice(0, 2000) || String(error.code ?? error.signal) : undefined)).stdin.end());
+}
+
+/** @param {string} path */
+function copy(path) {
+  if (existsSync(join(source, "test", path))) cpSync(join(source, "test", path), join(project, "test", path), { recursive: true });
+}
+
+const tests = readdirSync(join(source, "test/parallel")).flatMap((name) => {
+  const module = name.endsWith(".js") && !name.startsWith("test-http2") && modules.find((one) => name.startsWith(`test-${one}`));
+  const text = module ? readFileSync(join(source, "test/parallel", name), "utf8") : "";
+  // A test of the network could reach other hosts.
+  const connects = /^(dns|http|net|tls)$/.test(module) && /\b(connect|createConnection|get|request|lookup\w*|resolve\w*|reverse|ClientRequest|addRequest)\(/.test(text);
+  return module ? [{ module, path: `test/parallel/${name}`, text, outcome: OUT_OF_SCOPE.test(text) || connects ? "skipped" : "" }] : [];
+});
+const chosen = tests.filter(({ outcome }) => !outcome);
+
+mkdirSync(join(project, ".tmp"), { recursive: true });
+for (const { path } of chosen) copy(path.slice("test/".length));
+for (const name of ["countdown", "crypto", "fixtures", "hijackstdio", "tick"]) copy(`common/${name}.js`);
+for (const entry of readdirSync(join(source, "test/fixtures"), { withFileTypes: true })) {
+  if (entry.name === "crypto" || (entry.isFile() && chosen.some(({ text }) => text.includes(entry.name.replace(/\.js$/, ""))))) copy(`fixtures/${entry.name}`);
+}
+copy("fixtures/keys");
+for (const [from, to] of [["common.cjs", "index.js"], ["tmpdir.cjs", "tmpdir.js"]]) cpSync(join(import.meta.dirname, from), join(project, "test/common", to));
+writeFileSync(join(project, "idle.js"), 'require("node:http").createServer().listen(0);\n');
+// The build would leave out the private keys.
+writeFileSync(join(project, "euston.toml"), 'edition = 2\nname = "node-tests"\nbuild = { adapter = "typescript", entry = "idle.js" }\nlimits.memory = "1Gi"\nfiles = { "/app/test/fixtures/keys" = "test/fixtures/keys" }\n');
+execFileSync("euston", ["deploy"], { cwd: project, stdio: ["ignore", 2, 2] });
+
+const failures = {};
+await inParallel(chosen, 2, async (test) => {
+  const failure = await failureOf(["kubectl", "exec", "deploy/node-tests", "--", "node", test.path]);
+  // A test that also fails in Node.js needs more of its harness than this one has.
+  test.outcome = !failure ? "passed" : (await failureOf(["unshare", "--map-root-user", "--net", process.execPath, test.path])) ? "skipped" : "failed";
+  if (test.outcome === "failed") failures[test.path] = failure;
+});
+writeFileSync(join(project, ".failures.json"), JSON.stringify(failures, null, 2));
+
+for (const module of [...modules, "all"]) {
+  const own = tests.filter((test) => module === "all" || test.module === module);
+  console.log(`| ${module} | ${[own.length, ...["passed", "failed", "skipped"].map((outcome) => own.filter((test) => test.outcome === outcome).length)].join(" | ")} |`);
+}

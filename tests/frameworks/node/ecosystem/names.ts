@@ -1,0 +1,7 @@
+export enum Size {
+  Small = "small",
+}
+
+export class Names {
+  readonly own = "nest";
+}

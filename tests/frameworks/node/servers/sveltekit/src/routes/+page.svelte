@@ -1,0 +1,5 @@
+<script>
+  const { data, form } = $props();
+</script>
+
+<p>Hello, {(form ?? data).name}</p>
