@@ -111,6 +111,8 @@ def patch_os(module: Any) -> None:
 
     module._exit, module.umask = exit_now, umask
     module.getpid, module.getppid = staticmethod(lambda: process_id), staticmethod(lambda: 1)
+    # platformdirs imports this. Every file has the owner 0.
+    module.getuid = staticmethod(lambda: 0)
 
 
 def patch_signal(module: Any) -> None:
