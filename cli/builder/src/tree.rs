@@ -32,6 +32,7 @@ const ASSETS: &[&str] = &["public", "static", "assets", "dist", "build", "out", 
 /// The extensions and names of the files whose text is read.
 const READ: &[&str] = &[
     "py",
+    "sh",
     "php",
     "rs",
     "go",

@@ -1,7 +1,7 @@
 //! Writes the `euston.toml` of an existing project.
 //!
 //! `tree` reads the project's files. The other steps have no I/O: each language finds its handler, `site` finds static files,
-//! `service` reads the Dockerfile, and `plan` combines them.
+//! `service` reads the Dockerfile, and `plan` combines them. For Python, the build's resolver then checks the packages.
 
 mod plan;
 mod service;
@@ -14,10 +14,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use euston_machine::text_file;
+use euston_project::Adapter;
 use serde::Serialize;
 
 use self::plan::Plan;
 use crate::project::{self, File};
+use crate::python::detect::needs_handler_mode;
+use crate::python::resolver;
 use crate::tree::Tree;
 
 /// What [`run`] found and did.
@@ -55,12 +58,16 @@ pub fn run(directory: &Path) -> anyhow::Result<Outcome> {
     }
     let absolute = directory.canonicalize()?;
     let name = absolute.file_name().unwrap_or_default().to_string_lossy();
+    let tree = Tree::read(directory)?;
     let Plan {
         kinds,
         text,
-        warnings,
-    } = Plan::new(&Tree::read(directory)?, &name)?;
+        mut warnings,
+    } = Plan::new(&tree, &name)?;
     install_adapter(directory, &text)?;
+    if File::parse(&text)?.adapter == Some(Adapter::Python) {
+        warnings.extend(resolver::warnings(directory, needs_handler_mode(&tree)));
+    }
     fs::File::create_new(&path)
         .and_then(|mut file| file.write_all(text.as_bytes()))
         .with_context(|| format!("cannot create {}", path.display()))?;

@@ -5,11 +5,12 @@ use euston_project::{Edition, SpinManifest};
 use euston_spin::MANIFEST_FILE;
 use serde_json::json;
 
-use super::service::Service;
+use super::service::{Service, table};
 use crate::handler::{Build, Handler};
 use crate::languages;
 use crate::project::{FILE, workload_name};
 use crate::python::detect::needs_handler_mode;
+use crate::python::start::Start;
 use crate::site::{self, Site};
 use crate::tree::{Tree, depth, extension};
 use crate::typescript::detect::started;
@@ -63,8 +64,8 @@ impl Plan {
             warnings: Vec::new(),
         };
         if let Some(handler) = handler {
-            if extension(&handler.path) == "py" && needs_handler_mode(tree) {
-                plan.text += "\n[sandbox]\nmode = \"handler\"   # for spin-sdk\n";
+            if extension(&handler.path) == "py" {
+                plan.add_python_settings(tree);
             }
             plan.kinds.push(handler.kind);
             plan.warnings.extend(handler.warnings.clone());
@@ -79,6 +80,23 @@ impl Plan {
             plan.warnings.extend(site.warnings);
         }
         Ok(plan)
+    }
+
+    fn add_python_settings(&mut self, tree: &Tree) {
+        let start = Start::read(tree);
+        self.warnings.extend(start.warnings);
+        if needs_handler_mode(tree) {
+            self.text += "\n[sandbox]\nmode = \"handler\"   # for spin-sdk\n";
+            let lost = |words: Vec<String>| {
+                format!(
+                    "{:?} does not run, because a handler has no release command",
+                    words.join(" ")
+                )
+            };
+            self.warnings.extend(start.release.map(lost));
+        } else if let Some(words) = start.release {
+            self.text += &table("release", &[("command".to_owned(), words)].into());
+        }
     }
 }
 

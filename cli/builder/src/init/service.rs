@@ -263,7 +263,7 @@ fn image_tables(config: &ImageConfig) -> String {
 }
 
 /// JSON's strings and lists are valid in TOML, except for the character DEL.
-fn table(name: &str, entries: &BTreeMap<String, impl Serialize>) -> String {
+pub(super) fn table(name: &str, entries: &BTreeMap<String, impl Serialize>) -> String {
     let is_bare = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
     let lines = entries
         .iter()

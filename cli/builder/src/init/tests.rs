@@ -63,6 +63,16 @@ fn a_python_project_is_a_process_unless_it_lists_the_sdk_of_spin() {
 }
 
 #[test]
+fn the_release_command_of_a_procfile_is_written() {
+    let procfile = ("Procfile", "release: python a.py 'b c'");
+    check(
+        &[("main.py", FASTAPI), procfile],
+        "FastAPI",
+        r#"[release]; command = ["python","a.py","b c"]"#,
+    );
+}
+
+#[test]
 fn the_entry_of_a_python_project_is_found() {
     let factory = (
         "shop/__init__.py",
@@ -292,16 +302,11 @@ fn what_cannot_work_is_named_with_its_place() {
     check_warnings(
         &[
             ("main.py", &code),
-            (
-                "pyproject.toml",
-                "[project]\ndependencies = ['NumPy>=2', 'passlib[bcrypt]']",
-            ),
+            ("pyproject.toml", "[project]\ndependencies = ['fastapi']"),
             (".env", ""),
             ("a.db", ""),
         ],
         &[
-            "numpy: native",
-            "bcrypt: native",
             "main.py:5: applications cannot accept WebSocket",
             "main.py:4: a SQLite file",
             ".env: it is not",

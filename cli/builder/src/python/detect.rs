@@ -2,9 +2,8 @@
 
 use toml::{Table, Value};
 
-use crate::handler::{
-    Build, Handler, Limit, NO_WEBSOCKETS, USE_WORKERS, code_warnings, package_warnings,
-};
+use super::start::Start;
+use crate::handler::{Build, Handler, Limit, NO_WEBSOCKETS, USE_WORKERS, code_warnings};
 use crate::tree::{Tree, depth, file_name, is_comment, is_within, parent};
 use euston_project::Adapter;
 
@@ -35,71 +34,10 @@ const SERVERS: &[&str] = &[
 /// Usual names of the entry, best first. Django's ORM is synchronous, so its `wsgi.py` precedes its `asgi.py`.
 const ENTRIES: &[&str] = &["wsgi.py", "main.py", "app.py", "asgi.py", "server.py"];
 
-const PACKAGES: &[Limit] = &[
-    (
-        &[
-            "numpy",
-            "pandas",
-            "polars",
-            "scipy",
-            "scikit-learn",
-            "torch",
-            "tensorflow",
-            "matplotlib",
-            "pillow",
-            "opencv-python",
-            "lxml",
-            "grpcio",
-            "psutil",
-        ],
-        "native code that has no build for WASI; remove it, or call a service that has it",
-    ),
-    (
-        &["cryptography", "bcrypt", "argon2-cffi", "pynacl", "cffi"],
-        "native code that has no build for WASI; use a pure Python alternative",
-    ),
-    (
-        &["orjson", "ujson", "msgspec"],
-        "native code that has no build for WASI; use the module json",
-    ),
-    (
-        &[
-            "psycopg",
-            "psycopg2",
-            "psycopg2-binary",
-            "psycopg-binary",
-            "asyncpg",
-            "mysqlclient",
-            "pymongo",
-            "motor",
-            "aiosqlite",
-        ],
-        "this driver needs native code or threads; use the replicated SQLite database, and end the requirement with `; sys_platform != \"wasi\"`",
-    ),
-    (
-        &["aiohttp"],
-        "it is not tested, and its wheels have native code; use httpx",
-    ),
-    (&["celery", "rq", "dramatiq", "apscheduler"], USE_WORKERS),
-    (
-        &[
-            "channels",
-            "flask-socketio",
-            "flask-sock",
-            "python-socketio",
-        ],
-        NO_WEBSOCKETS,
-    ),
-];
 const CODE: &[Limit] = &[
     (&[".websocket(", "WebSocketRoute("], NO_WEBSOCKETS),
     (
-        &[
-            "Thread(",
-            "ProcessPoolExecutor(",
-            "multiprocessing.",
-            "subprocess.",
-        ],
+        &["ProcessPoolExecutor(", "multiprocessing.", "subprocess."],
         USE_WORKERS,
     ),
     (
@@ -108,21 +46,16 @@ const CODE: &[Limit] = &[
             "sqlite:///",
             "django.db.backends.sqlite3",
         ],
-        "a SQLite file is separate in each pod, and the next deployment erases it; use the replicated database: `euston.db.connect()`, SQLAlchemy's URL `sqlite+euston://` or Django's ENGINE `euston.django`",
-    ),
-    (
-        &[
-            "django.contrib.auth.password_validation",
-            "generate_password_hash(",
-        ],
-        "hashing a password takes seconds, because PBKDF2 runs in Python",
+        "a SQLite file is separate in each pod, and the next deployment erases it; to use the replicated database instead, add `sqlite-files = { \"FILE\" = \"default\" }` under [stores]",
     ),
 ];
 
 /// How certain it is that a line defines the application, most certain first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Evidence {
-    /// A command or script passes it to a server.
+    /// The start command of the Procfile or Dockerfile serves it.
+    Started,
+    /// Another command or script passes it to a server.
     Served,
     Defined,
     Factory,
@@ -150,9 +83,8 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
             })?;
     let mut lists = tree.named(|name| matches!(name, "requirements.txt" | "pyproject.toml"));
     lists.retain(|(list, _)| is_within(path, parent(list)));
-    let mut warnings = package_warnings(PACKAGES, &packages(&lists));
     sources.sort_by_key(|(own, _)| *own != path);
-    warnings.extend(code_warnings(CODE, &sources));
+    let mut warnings = code_warnings(CODE, &sources);
     let kind = sources
         .iter()
         .find_map(|(_, text)| text.lines().find_map(framework));
@@ -245,7 +177,7 @@ fn served<'a>(tree: &Tree, sources: &[(&'a str, &str)]) -> Vec<(Evidence, &'a st
     let lines = files.iter().flat_map(|(_, text)| text.lines());
     let lines = lines
         .filter(|line| !is_comment(line) && SERVERS.iter().any(|server| line.contains(server)));
-    let resolve = |word: &str| {
+    let resolve = |evidence, word: &str| {
         let (module, attribute) = word.split_once(':')?;
         let module = module.replace('.', "/");
         let names = [format!("{module}.py"), format!("{module}/__init__.py")];
@@ -260,11 +192,16 @@ fn served<'a>(tree: &Tree, sources: &[(&'a str, &str)]) -> Vec<(Evidence, &'a st
         } else {
             ""
         };
-        is_identifier(name).then(|| (Evidence::Served, *path, format!("{name}{call}")))
+        is_identifier(name).then(|| (evidence, *path, format!("{name}{call}")))
     };
+    let targets = Start::read(tree).targets;
+    let started = targets
+        .iter()
+        .find_map(|target| resolve(Evidence::Started, target));
     lines
         .flat_map(|line| line.split([' ', '"', '\'']))
-        .filter_map(resolve)
+        .filter_map(|word| resolve(Evidence::Served, word))
+        .chain(started)
         .collect()
 }
 

@@ -1,9 +1,16 @@
 //! Python.
 
 pub(crate) mod detect;
+pub(crate) mod resolver;
+mod shell;
+pub(crate) mod start;
+#[cfg(test)]
+mod tests;
 
 use crate::language::{EmbeddedAdapter, Language, template};
 use crate::toolchain::{Missing, Probe, for_system};
+
+const BUILD_SCRIPT: &str = ".euston/python/build.py";
 
 pub(crate) const LANGUAGE: Language = Language {
     name: "python",
@@ -19,7 +26,7 @@ pub(crate) const LANGUAGE: Language = Language {
         "euston.toml"
     ),
     adapter: Some(EmbeddedAdapter {
-        commands: &[&["python3", ".euston/python/build.py"]],
+        commands: &[&["python3", BUILD_SCRIPT]],
         files: include!(concat!(env!("OUT_DIR"), "/python.rs")),
     }),
 };

@@ -1,0 +1,82 @@
+//! Asks the build's resolver which packages a project has, and which of them cannot work.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use crate::handler::{Limit, NO_WEBSOCKETS, USE_WORKERS, package_warnings};
+
+const PACKAGES: &[Limit] = &[
+    (
+        &["pymongo", "aiosqlite"],
+        "this driver needs a parallel thread; use another",
+    ),
+    (&["celery", "rq", "dramatiq", "apscheduler"], USE_WORKERS),
+    (
+        &[
+            "channels",
+            "flask-socketio",
+            "flask-sock",
+            "python-socketio",
+        ],
+        NO_WEBSOCKETS,
+    ),
+];
+const NEEDS_HANDLER: Limit = (
+    &["spin-sdk"],
+    "it needs `mode = \"handler\"` under [sandbox]",
+);
+const UNCHECKED: &str = "the packages were not checked";
+
+/// The project must have its adapter, which limits the time that this takes.
+pub(crate) fn warnings(project: &Path, is_handler: bool) -> Vec<String> {
+    if !["requirements.txt", "pyproject.toml"]
+        .iter()
+        .any(|name| project.join(name).is_file())
+    {
+        return Vec::new();
+    }
+    let mut command = Command::new("python3");
+    command
+        .args([super::BUILD_SCRIPT, "--check"])
+        .current_dir(project)
+        .stdin(Stdio::null());
+    command.envs(crate::cache::directory().map(|cache| ("EUSTON_CACHE", cache)));
+    match command.output() {
+        Ok(output) => {
+            let [names, messages] =
+                [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
+            interpret(&names, &messages, output.status.success(), is_handler)
+        }
+        Err(error) => vec![format!("{UNCHECKED}: cannot run python3: {error}")],
+    }
+}
+
+/// A message continues on indented lines. Other lines report progress.
+pub(super) fn interpret(
+    names: &str,
+    messages: &str,
+    succeeded: bool,
+    is_handler: bool,
+) -> Vec<String> {
+    let (mut warnings, mut is_explained) = (Vec::new(), succeeded);
+    let mut lines = messages.lines().peekable();
+    while let Some(line) = lines.next() {
+        if let Some((level @ ("warning" | "error"), first)) = line.split_once(": ") {
+            let rest = std::iter::from_fn(|| lines.next_if(|line| line.starts_with(' ')));
+            warnings.push(Vec::from_iter([first].into_iter().chain(rest)).join("\n"));
+            is_explained |= level == "error";
+        }
+    }
+    if !is_explained {
+        warnings.push(format!(
+            "{UNCHECKED}: {}",
+            messages.lines().last().unwrap_or("python3 failed")
+        ));
+    }
+    let names = Vec::from_iter(names.lines().map(str::to_owned));
+    warnings.extend(package_warnings(PACKAGES, &names));
+    if !is_handler {
+        warnings.extend(package_warnings(&[NEEDS_HANDLER], &names));
+    }
+    warnings
+}

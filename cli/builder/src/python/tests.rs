@@ -1,0 +1,163 @@
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::start::Start;
+use super::{detect, resolver, shell};
+use crate::handler::{Build, shell_word};
+use crate::tree::Tree;
+
+fn tree(file: &str, text: &str) -> Tree {
+    let boot = "#!/bin/sh\nwhile true; do\n  flask db upgrade # it's retried\n  if [ $? = 0 ]; then break; fi\ndone\nexec \"$@\"";
+    let files = [
+        ("main.py", "app = Flask()"),
+        ("shop/web.py", ""),
+        ("bin/boot.sh", boot),
+        ("loop.sh", "./loop.sh; ./loop.sh"),
+        (file, text),
+    ];
+    Tree(
+        files
+            .map(|(path, text)| (path.to_owned(), text.to_owned()))
+            .into(),
+    )
+}
+
+#[test]
+fn the_entry_is_the_one_that_the_server_gets() {
+    for (file, text, expected) in [
+        (
+            "Procfile",
+            "web: gunicorn --name main shop.web",
+            "shop/web.py:application",
+        ),
+        (
+            "Procfile",
+            "\u{feff}web: python -m uvicorn --factory shop.web:new\r\nadmin: uvicorn main:app",
+            "shop/web.py:new()",
+        ),
+        (
+            "Dockerfile",
+            "FROM a\nCMD uvicorn main:app\nFROM b\ncmd [\"gunicorn\", \\\n \"-b\", \":80\", \"shop.web:api\"]",
+            "shop/web.py:api",
+        ),
+        (
+            "Dockerfile",
+            "FROM a\nCMD fastapi run main.py",
+            "main.py:app",
+        ),
+    ] {
+        let build = detect::find(&tree(file, text)).unwrap().build;
+        assert!(
+            matches!(&build, Build::Adapter { entry, .. } if entry == expected),
+            "{text}: {build:?}"
+        );
+    }
+}
+
+#[test]
+fn one_command_becomes_the_release_command_and_the_others_are_named() {
+    for (text, release, named) in [
+        (
+            "web: ./manage.py collectstatic && ./manage.py migrate && gunicorn a",
+            "./manage.py migrate",
+            "",
+        ),
+        (
+            "web: flask seed; flask db upgrade; gunicorn a",
+            "flask db upgrade",
+            "flask seed",
+        ),
+        (
+            "release: python seed.py\nmail: rq worker",
+            "python seed.py",
+            "mail",
+        ),
+        ("release: make migrate", "", "make migrate"),
+        ("release: alembic upgrade $TO", "", "$TO"),
+        ("release: DB=other alembic upgrade head", "", "alembic"),
+        (
+            "web: cd a && alembic upgrade head && uvicorn a:b",
+            "",
+            "alembic",
+        ),
+        (
+            "web: if [ -f a ]; then alembic upgrade head; fi; uvicorn a:b",
+            "",
+            "alembic",
+        ),
+        ("web: uvicorn a:b --root-path=/api", "", "--root-path"),
+        ("web: python main.py", "", ""),
+        ("web: sh loop.sh", "", ""),
+        (
+            "FROM a\nCMD poetry run alembic upgrade head && \\\n poetry run uvicorn a:b",
+            "alembic upgrade head",
+            "",
+        ),
+        (
+            "FROM a\nCMD [\"sh\", \"-c\", \"alembic upgrade head; uvicorn a:b\"]",
+            "alembic upgrade head",
+            "",
+        ),
+        (
+            "FROM a\nENTRYPOINT [\"/boot.sh\"]\nCMD [\"flask\", \"run\"]",
+            "flask db upgrade",
+            "",
+        ),
+    ] {
+        let file = if text.starts_with("FROM") {
+            "Dockerfile"
+        } else {
+            "Procfile"
+        };
+        let start = Start::read(&tree(file, text));
+        assert_eq!(
+            start.release.unwrap_or_default().join(" "),
+            release,
+            "{text}"
+        );
+        assert_eq!(
+            start.warnings.len(),
+            usize::from(!named.is_empty()),
+            "{text}"
+        );
+        assert!(
+            start.warnings.concat().contains(named),
+            "{:?}",
+            start.warnings
+        );
+    }
+}
+
+#[test]
+fn the_messages_of_the_resolver_become_warnings() {
+    let messages = "Resolving\nwarning: raised\nerror: native: lxml\n  Replace it\n";
+    let warnings = resolver::interpret("flask\nspin-sdk\n", messages, false, false);
+    assert_eq!(warnings[..2], ["raised", "native: lxml\n  Replace it"]);
+    assert!(matches!(&warnings[2..], [last] if last.starts_with("spin-sdk: ")));
+    assert_eq!(
+        resolver::interpret("", "Traceback\n  File\nKeyError", false, false),
+        ["the packages were not checked: KeyError"]
+    );
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn quoted_words_are_read_back(words in prop::collection::vec(r#"[aé '"\\$;&|#\n]{1,6}"#, 1..4)) {
+        let script = Vec::from_iter(words.iter().map(|word| shell_word(word))).join(" ");
+        prop_assert_eq!(shell::commands(&script), [shell::Command { words, needs_shell: false }]);
+    }
+
+    #[test]
+    fn a_release_command_is_never_a_server(text in r#"(\nweb: |\nCMD |sh -c |flask |run |upgrade |exec |if |fi|loop\.sh|[é '"\\$;&|#=\[]){0,16}"#) {
+        for file in ["Procfile", "Dockerfile"] {
+            let release = Start::read(&tree(file, &text)).release.unwrap_or_default();
+            prop_assert!(!release.contains(&"run".to_owned()));
+        }
+    }
+}
