@@ -1,5 +1,6 @@
 //! Python's template, a Flask application.
 
+mod native;
 mod nightly;
 mod process;
 
