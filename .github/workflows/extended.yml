@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, features, soak, upgrade]
+        part: [tests, features, components, soak, upgrade]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:

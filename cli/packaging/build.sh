@@ -125,6 +125,8 @@ done
     "$files/licenses.sh" "${cargo[@]}" --target "$target"
     printf '\n\nCrates in the Python adapter\n'
     "$files/licenses.sh" --manifest-path "$root/cli/builder/src/python/kdf/Cargo.toml" --target wasm32-wasip2
+    printf '\n\nCrates in the components of the TypeScript adapter\n'
+    "$files/licenses.sh" --manifest-path "$root/cli/builder/src/typescript/components/Cargo.toml" --target wasm32-wasip2
     printf '\n\nCrates in the guests of the example shop\n'
     "$files/licenses.sh" --manifest-path "$root/wasm-examples/Cargo.toml" "${shop[@]/#/--package=}" --target wasm32-wasip2
 } >"$share/doc/euston/THIRD-PARTY-LICENSES"

@@ -61,6 +61,14 @@ mod nightly {
         drive(&project, &["memory.mjs"], &env);
     }
 
+    #[test]
+    fn cryptography_and_intl_give_the_native_results() {
+        let Some(project) = copy("compiled") else {
+            return;
+        };
+        drive(&project, &["compiled.mjs"], &[]);
+    }
+
     /// A copy after `euston init`, with Node.js 24 and mongod in its `PATH`.
     fn initialized(name: &str) -> Option<Project> {
         let tools = in_repository("target/tools/node-servers/bin");

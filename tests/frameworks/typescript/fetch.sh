@@ -1,16 +1,16 @@
 #!/bin/sh
-# Fetches what builds of this application, of ../node/app and of the TypeScript template need without a registry, and writes DIR/env.
+# Fetches what builds of this application, of those in ../node and of the TypeScript template need without a registry, and writes DIR/env.
 #
 #   tests/frameworks/typescript/fetch.sh DIR [--application]
 #
-# --application leaves out the template.
+# --application leaves out the template and ../node/compiled.
 set -eu
 
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 root=$here/../../..
 cli=$root/cli
 case $#:${2-} in
-1:) names="frameworks node templates" ;;
+1:) names="frameworks node compiled templates" ;;
 2:--application) names="frameworks node" ;;
 *)
     echo "usage: $0 DIR [--application]" >&2
@@ -30,6 +30,7 @@ for name in $names; do
     case $name in
     frameworks) project=$here mode=handler ;;
     node) project=$here/../node/app mode=process ;;
+    compiled) project=$here/../node/compiled mode=process ;;
     *) project=$cli/builder/src/typescript/template mode=process ;;
     esac
     inputs=$(cat "$0" "$project/package.json" "$cli/builder/src/typescript/adapter"/package*.json | cksum)

@@ -36,6 +36,8 @@ const EDITS = [
   // Otherwise bytes from the host belong to another realm, and fail `instanceof`.
   [/^let \{ TextEncoder, TextDecoder \} = contentGlobal;/g, "let { TextEncoder, TextDecoder, Uint8Array } = contentGlobal;"],
   [/new Uint8Array\(\$memory\.buffer\.slice\((\w+), (.+)\)\);/g, "new Uint8Array($$memory.buffer, $1, $2 - $1).slice();"],
+  // A byte order mark at the start of a string is part of it.
+  [/new TextDecoder\(\)/g, 'new TextDecoder("utf-8", { ignoreBOM: true })'],
   [/^ *_debugLog\('[^']*'(, \{[^}]*\})?\);$/gm, ""],
   // The first call of a method cancels the finalizer anyway, so callers must dispose of their handles.
   [/^ *finalizationRegistry_import\S*\.(un)?register\(.*$/gm, ""],

@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { deserialize, serialize } from "node:v8";
 import { editBindings } from "./bindings.mjs";
-import { editEngine } from "./engine.mjs";
 import { digest } from "./install.mjs";
+import { nestComponents } from "./nest.mjs";
 import { addHooks, HOOK_BINDINGS } from "./process/hooks.mjs";
 
 const [toolchain, mode, directory] = [process.argv[2], process.argv[3], process.cwd()];
@@ -33,19 +33,18 @@ function cached(engine, splice) {
 }
 
 const { splicer } = await load("./node_modules/@bytecodealliance/componentize-js/lib/spidermonkey-embedding-splicer.js");
-const { spliceBindings, stubWasi } = splicer;
+const { spliceBindings } = splicer;
 splicer.spliceBindings = (/** @type {Buffer} */ original, /** @type {unknown[]} */ ...args) => {
   const engine = mode === "process" ? addHooks(original) : original;
   const result = cached(engine, () => spliceBindings(engine, ...args));
   return { ...result, jsBindings: editBindings(result.jsBindings) + (mode === "process" ? HOOK_BINDINGS : "") };
 };
-splicer.stubWasi = (/** @type {Uint8Array} */ module, /** @type {unknown[]} */ ...args) => editEngine(module, (renamed) => stubWasi(renamed, ...args));
 
 try {
   // The snapshot tool keeps the compiled engine in this cache. The portable baseline interpreter is faster than the default one.
   const env = { XDG_CACHE_HOME: cache, ENABLE_PBL: "1" };
   const { component } = await componentize({ sourcePath: join(directory, "app.js"), witPath: join(directory, "wit"), env, disableFeatures: ["fetch-event"] });
-  writeFileSync(join(directory, "app.wasm"), component);
+  writeFileSync(join(directory, "app.wasm"), nestComponents(Buffer.from(component)));
 } catch (error) {
   process.stderr.write(String(/** @type {Error} */ (error).message));
   process.exitCode = 1;

@@ -38,9 +38,24 @@ function run([program, ...args], what) {
 
 /** Returns the toolchain's directory. */
 export function installToolchain() {
-  const [manifest, lock] = ["package.json", "package-lock.json"].map((name) => readFileSync(join(ADAPTER, name), "utf8"));
+  const name = `typescript-${digest(...readLock(ADAPTER), process.platform, process.arch).slice(0, 12)}`;
+  // Imports in this file resolve among the toolchain's packages.
+  return installLocked(ADAPTER, name, "the shared TypeScript toolchain", (directory) => writeFileSync(join(directory, "import.mjs"), "export default (name) => import(name);\n"));
+}
+
+/** @param {string} directory */
+function readLock(directory) {
+  return ["package.json", "package-lock.json"].map((name) => readFileSync(join(directory, name), "utf8"));
+}
+
+/**
+ * Installs the packages that `source` locks into a directory of the cache, unless it exists, and returns that.
+ * @param {string} source @param {string} name @param {string} what @param {(directory: string) => void} finish
+ */
+export function installLocked(source, name, what, finish) {
+  const [manifest, lock] = readLock(source);
   const cache = process.env.EUSTON_CACHE || join(homedir(), ".cache/euston");
-  const directory = resolve(cache, `typescript-${digest(manifest, lock, process.platform, process.arch).slice(0, 12)}`);
+  const directory = resolve(cache, name);
   if (existsSync(directory)) return directory;
 
   mkdirSync(cache, { recursive: true });
@@ -48,18 +63,17 @@ export function installToolchain() {
   try {
     writeFileSync(join(partial, "package.json"), manifest);
     writeFileSync(join(partial, "package-lock.json"), lock);
-    // Imports in this file resolve among the toolchain's packages.
-    writeFileSync(join(partial, "import.mjs"), "export default (name) => import(name);\n");
     // The project's settings may name a mirror.
     symlinkSync(resolve(".npmrc"), join(partial, ".npmrc"));
-    run([...NPM_CI, ...networkOptions(), "--prefix", realpathSync(partial)], "the shared TypeScript toolchain");
+    run([...NPM_CI, ...networkOptions(), "--prefix", realpathSync(partial)], what);
     unlinkSync(join(partial, ".npmrc"));
     // Native programs are optional dependencies, which npm leaves out without an error if it cannot download or verify them.
     const missing = packagesFor(JSON.parse(lock), currentPlatform()).filter((path) => !existsSync(join(partial, path, "package.json")));
     if (missing.length > 0) {
       const names = missing.map((path) => path.split("node_modules/").at(-1)).join(", ");
-      throw new BuildError(`npm could not install ${names} for the TypeScript toolchain: the download failed, or does not have the locked hash`);
+      throw new BuildError(`npm could not install ${names} for ${what}: the download failed, or does not have the locked hash`);
     }
+    finish(partial);
     renameSync(partial, directory);
   } catch (error) {
     // Another build may have finished first.

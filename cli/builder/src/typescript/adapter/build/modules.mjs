@@ -70,7 +70,6 @@ export const NEEDS_WEBSOCKETS = /^(ws|socket\.io|@hono\/node-ws)$/;
 const UNSUPPORTED = [
   [/^(better-sqlite3|node:sqlite)$/, 'needs mode = "process" under [sandbox] in euston.toml'],
   [/^(sqlite3|bun:sqlite)$/, "is native code; use better-sqlite3 or node:sqlite"],
-  [/^(bcrypt|argon2)$/, "is native code; bcryptjs works without it, but slowly"],
   [/^@prisma\/client$/, `needs a native or WebAssembly engine; ${DATABASE}`],
   [NEEDS_WEBSOCKETS, "needs WebSockets, which a sandbox cannot accept; use server-sent events"],
   [/^(bun|cloudflare)(:|$)/, "belongs to another runtime"],
@@ -110,6 +109,7 @@ export function whyUnsupported(specifier, file, mode) {
   if (/\.(node|wasm)$/.test(file)) return `${relative(".", file)} is compiled code, which the JavaScript engine cannot load`;
   const name = packageName(specifier);
   if (mode === "handler" && NEEDS_SOCKETS.test(name)) return `${name} needs TCP sockets, which a handler lacks; set mode = "process" under [sandbox] in euston.toml`;
+  if (/^(@node-rs\/)?(bcrypt|argon2)$/.test(name)) return mode === "handler" ? `${name} is native code; it works with mode = "process" under [sandbox] in euston.toml` : undefined;
   const known = UNSUPPORTED.find(([pattern]) => pattern.test(name));
   if (known) return `${name} ${known[1]}`;
   const marker = `/node_modules/${name}/`;

@@ -27,3 +27,21 @@ AbortSignal.timeout = (delay: number): AbortSignal => {
   timer(() => controller.abort(new DOMException("The operation timed out", "TimeoutError")), delay, [], false).unref();
   return controller.signal;
 };
+
+// The engine ignores their locale and options.
+for (const [prototype, name, ownArguments] of [
+  [Number.prototype, "toLocaleString", 0],
+  [Date.prototype, "toLocaleString", 0],
+  [Date.prototype, "toLocaleDateString", 0],
+  [Date.prototype, "toLocaleTimeString", 0],
+  [String.prototype, "localeCompare", 1],
+] as const) {
+  const method = Reflect.get(prototype, name) as (...args: unknown[]) => unknown;
+  Reflect.set(prototype, name, function (this: unknown, ...args: unknown[]): unknown {
+    if (args.length > ownArguments) {
+      console.warn(`warning: ${name} ignores its locale and options in a handler; set mode = "process" under [sandbox] in euston.toml`);
+      Reflect.set(prototype, name, method);
+    }
+    return method.apply(this, args);
+  });
+}

@@ -4,13 +4,15 @@ import { defineGlobals } from "../runtime/globals.ts";
 import { standardInput } from "../node/fs/descriptors.ts";
 import { noteUse } from "../runtime/snapshot.ts";
 import { AbortController, AbortSignal, acceptSignals } from "./abort.ts";
+import "./intl/methods.ts";
+import { createIntl } from "./intl/namespace.ts";
 import { globalConsole } from "./node/console.ts";
 import hooks, { performance } from "./node/perf_hooks.ts";
 import "./node/process.ts";
 import { MessageChannel, MessagePort } from "./node/worker_threads.ts";
 import { functions } from "./node/timers.ts";
-import "./web-crypto.ts";
 import { searchParamsOf, URLSearchParams } from "./search-params.ts";
+import { settings } from "./settings.ts";
 import { readAllInput } from "./stdio.ts";
 import { type Callback, guarded, requireFunction } from "./tasks.ts";
 
@@ -49,14 +51,6 @@ Object.defineProperty(URL.prototype, "searchParams", {
 });
 // The container sets the value.
 Object.defineProperty(performance, "timeOrigin", { get: () => (noteUse("the time"), 0), configurable: true });
-// Drivers normalise a password before they log in.
-Object.defineProperty(String.prototype, "normalize", {
-  value(this: string): string {
-    if (/[\u0080-\uffff]/.test(this)) throw new RangeError("String.normalize supports only ASCII, because the engine has no Unicode tables");
-    return String(this);
-  },
-  writable: true,
-  configurable: true,
-});
+if (settings.hasIntl) defineGlobals({ Intl: createIntl() });
 
 standardInput.readAll = readAllInput;

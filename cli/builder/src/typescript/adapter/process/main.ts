@@ -12,6 +12,8 @@ import { evaluateScript, findByPath, names, pathOf } from "./catalogue.ts";
 import { type Command, CommandError, interpret } from "./command.ts";
 import { ROOT } from "./context.ts";
 import { fromFetch, listen, serving } from "./exchange.ts";
+import { isUtc, setTimeZone } from "./intl/local-time.ts";
+import { setDefaultLocale } from "./intl/locales.ts";
 import { exit, handleErrors, watchSignals } from "./life.ts";
 import { hasWork, runLoop } from "./loop.ts";
 import { configureCollector } from "./memory.ts";
@@ -104,11 +106,15 @@ function start(): void {
   const environment = addVariables([...containerVariables(), ...variables]);
   const isEntry = "id" in program && program.id === settings.entry;
   isService = isEntry && settings.hasServer && (args.length === 0 || args.length === words.length);
-  resumeModules(!detectTerminal() && isEntry && args.length === 0);
-  process.env = new Proxy(environment, { set: (target, name, value) => Reflect.set(target, name, String(value)) });
+  setDefaultLocale(environment);
+  resumeModules(!detectTerminal() && isEntry && args.length === 0 && isUtc(environment.TZ));
+  setTimeZone(environment.TZ);
+  process.env = new Proxy(environment, {
+    set: (target, name, value) => (name === "TZ" && setTimeZone(String(value)), Reflect.set(target, name, String(value))),
+    deleteProperty: (target, name) => (name === "TZ" && setTimeZone(), Reflect.deleteProperty(target, name)),
+  });
   process.argv.splice(1, 1, ...("id" in program ? [pathOf((loader.mainId = program.id))] : []), ...args);
   watchSignals();
-  if (!/^((Etc\/)?(UTC|GMT)0?)?$/.test(process.env.TZ ?? "")) console.warn("warning: TZ has no effect: local time is UTC");
 
   const runProgram = (): void => ("id" in program ? runFile(program.id) : runCode(program.code, program.prints));
   try {

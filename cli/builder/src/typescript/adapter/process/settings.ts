@@ -12,4 +12,6 @@ export const settings = shared as Settings & {
   hasSockets: boolean;
   /** Whether it imports euston:process/server. */
   hasServer: boolean;
+  /** Whether the image has the archive of intl/. */
+  hasIntl: boolean;
 };

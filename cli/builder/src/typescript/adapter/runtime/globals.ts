@@ -2,6 +2,8 @@
 
 import "./stack.ts";
 import { Buffer } from "../node/buffer.ts";
+import { CryptoKey } from "../node/crypto/web/key.ts";
+import { subtle, SubtleCrypto } from "../node/crypto/web/subtle.ts";
 import process from "../node/process.ts";
 import { fromFetch, listen } from "#mode/exchange.ts";
 import { fetch } from "./fetch.ts";
@@ -65,6 +67,8 @@ const globals = {
   global: globalThis,
   process,
   Buffer,
+  CryptoKey,
+  SubtleCrypto,
   fetch,
   Request,
   Response,
@@ -76,6 +80,7 @@ const globals = {
   },
 };
 defineGlobals(globals);
+Object.defineProperty(crypto, "subtle", { value: subtle, configurable: true });
 // Its getter throws without a fetch event, and packages take it as a sign of a browser.
 Reflect.deleteProperty(globalThis, "location");
 

@@ -8,6 +8,7 @@ template=$root/cli/builder/src/typescript/template
 export EUSTON_CACHE="${EUSTON_CACHE:-$root/target/tools/frameworks/typescript/cache}"
 export npm_config_cache="$root/target/tools/frameworks/typescript/npm" npm_config_update_notifier=false
 { head -n 1 "$adapter/process/process.wit" && grep -Ev '^ *(///|$)' "$root/node/sandbox/wit/process.wit"; } | diff "$adapter/process/process.wit" -
+node "$adapter/../components/build.mjs" --check
 # The checks run in a project from the template, so that imports find its packages and the toolchain's.
 project=$root/target/tools/typescript-check
 mkdir -p "$project/.euston"
@@ -26,7 +27,7 @@ ln -s "$toolchain/node_modules" .euston/typescript/node_modules
 cd .euston/typescript
 node --input-type=module -e '
     import { writeWit } from "./build/world.mjs";
-    writeWit("wit", process.argv[1], process.argv[2].split("\n"), "process");' "$toolchain" "$(grep -rhoE '(wasi|euston):[a-z/-]+@[0-9.]+"' process | tr -d '"' | sort -u)"
+    writeWit("wit", process.argv[1], process.argv[2].split("\n"), "process");' "$toolchain" "$(grep -rhoE '(wasi|euston):[a-z/-]+@[0-9.]+"' node process | tr -d '"' | sort -u)"
 node_modules/.bin/jco guest-types wit --quiet --out-dir types
 "$project/node_modules/.bin/tsc" --project tests
 "$project/node_modules/.bin/tsc" --project tests/tsconfig.process.json

@@ -13,9 +13,10 @@ import { promisify } from "node:util";
 import { ADAPTER } from "../build/install.mjs";
 import { packagesFor } from "../build/lock.mjs";
 
-const [manifest, lock] = ["package.json", "package-lock.json"].map((name) => JSON.parse(readFileSync(join(ADAPTER, name), "utf8")));
+const read = (directory) => ["package.json", "package-lock.json"].map((name) => JSON.parse(readFileSync(join(ADAPTER, directory, name), "utf8")));
+const [, lock] = read(".");
 
-test("the lock matches the manifest, and has a hash but no registry for every package", () => {
+function checkLock([manifest, lock]) {
   const { "": root, ...packages } = lock.packages;
   assert.deepEqual(root.dependencies, manifest.dependencies);
   for (const [path, entry] of Object.entries(packages)) {
@@ -25,7 +26,9 @@ test("the lock matches the manifest, and has a hash but no registry for every pa
       assert.ok(Object.keys(packages).some((other) => other.endsWith(`node_modules/${name}`)), `${path} needs ${name}`);
     }
   }
-});
+}
+
+test("each lock matches its manifest, and has a hash but no registry for every package", () => [".", "build/intl"].map(read).forEach(checkLock));
 
 test("the lock has the native programs for Linux and macOS", () => {
   for (const [os, cpu] of [["linux", "x64"], ["linux", "arm64"], ["darwin", "x64"], ["darwin", "arm64"]]) {

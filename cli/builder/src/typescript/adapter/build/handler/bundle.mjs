@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import { extname, join, relative, resolve } from "node:path";
 import { ADAPTER, readManifest } from "../install.mjs";
 import { ABORT_CONTROLLER, builtinSource, isPlainHonoServer, modePlugin, VIEW_ENGINES, whyUnsupported } from "../modules.mjs";
+import { interfaceOf } from "../nest.mjs";
 import { BuildError, warn } from "../report.mjs";
 import { describe, INTERFACE, isOwn, LOADERS, OWN_LOCATION, RESOLUTION } from "../sources.mjs";
 import { openFactory } from "./factory.mjs";
@@ -21,14 +22,15 @@ function applicationSource(entry) {
   return `eustonApplication = { load: () => import(${JSON.stringify(entry)}), named: { ${engines.map((name) => `${name}: () => require("${name}")`).join(", ")} } };`;
 }
 
-/** @param {string} entry @param {string} toolchain @param {import("./rewrite.mjs").Tools} tools @param {Set<string>} readers @returns {import("esbuild").Plugin} */
-function plugin(entry, toolchain, tools, readers) {
+/** @param {string} entry @param {string} toolchain @param {import("./rewrite.mjs").Tools} tools @param {Set<string>} readers @param {boolean} hasCrypto @returns {import("esbuild").Plugin} */
+function plugin(entry, toolchain, tools, readers, hasCrypto) {
   return {
     name: "euston",
     setup(build) {
       build.onResolve({ filter: /^[^./#]|\.(node|wasm)$/ }, async ({ path, importer, namespace, kind, resolveDir, pluginData }) => {
         if (pluginData === "plain") return undefined;
         if (path === APPLICATION) return { path: "application", namespace: "euston" };
+        if (path === interfaceOf("crypto") && !hasCrypto) return { path, namespace: "omitted" };
         if (INTERFACE.test(path)) return { path, external: true };
         const builtin = builtinSource(path, "handler");
         if (builtin) {
@@ -50,6 +52,7 @@ function plugin(entry, toolchain, tools, readers) {
       });
       build.onLoad({ filter: /^/, namespace: "euston" }, () => ({ contents: applicationSource(entry), resolveDir: process.cwd() }));
       build.onLoad({ filter: /^/, namespace: "node" }, ({ path }) => ({ contents: builtinSource(path, "handler")?.source, resolveDir: ADAPTER }));
+      build.onLoad({ filter: /^/, namespace: "omitted" }, () => ({ contents: "module.exports = {};" }));
       build.onLoad({ filter: /^/, namespace: "global" }, () => ({ contents: ABORT_CONTROLLER }));
       build.onLoad({ filter: /^/, namespace: "unavailable" }, ({ path }) => ({
         contents: `module.exports = {}; throw Object.assign(new Error(${JSON.stringify(path)}), { code: "MODULE_NOT_FOUND" });`,
@@ -74,7 +77,7 @@ function lineTable(mappings) {
 }
 
 /** @param {string} entry An absolute path without links. @param {string} toolchain @param {(name: string) => Promise<any>} load @returns {Promise<Bundle>} */
-export async function bundle(entry, toolchain, load) {
+export async function bundle(entry, toolchain, load, hasCrypto = true) {
   /** @type {[typeof import("esbuild"), typeof import("oxc-parser"), typeof import("regexpu-core"), typeof import("@jridgewell/sourcemap-codec")]} */
   const [esbuild, oxc, regexpu, codec] = await Promise.all([load("esbuild"), load("oxc-parser"), load("regexpu-core"), load("@jridgewell/sourcemap-codec")]);
   const contents = `
@@ -87,7 +90,7 @@ export async function bundle(entry, toolchain, load) {
   const result = await esbuild
     .build({
       stdin: { contents, resolveDir: process.cwd() },
-      plugins: [modePlugin("handler"), plugin(entry, toolchain, { parse: oxc.parseSync, rewritePattern: regexpu.default }, readers)],
+      plugins: [modePlugin("handler"), plugin(entry, toolchain, { parse: oxc.parseSync, rewritePattern: regexpu.default }, readers, hasCrypto)],
       bundle: true,
       format: "esm",
       target: "es2023",
@@ -105,17 +108,21 @@ export async function bundle(entry, toolchain, load) {
     .catch((/** @type {import("esbuild").BuildFailure} */ failure) => {
       throw failure.errors ? new BuildError(failure.errors.slice(0, 10).map(describe).join("\nerror: ")) : failure;
     });
-  for (const message of result.warnings) if (message.location && isOwn(message.location.file)) warn(describe(message));
 
   const [map, code] = result.outputFiles.map(({ text }) => text);
   const { sources, mappings } = /** @type {{ sources: string[], mappings: string }} */ (JSON.parse(map));
   const isAdapter = (/** @type {string} */ path) => /^[\w-]+:|^</.test(path) || [ADAPTER, toolchain].some((root) => resolve(path).startsWith(root));
+  const positions = codec.decode(mappings);
+  // The component would add a memory to each sandbox.
+  const usesWebCrypto = code.split("\n").some((line, index) => /\bsubtle\b/.test(line) && !isAdapter(decodeURI(sources[positions[index]?.[0]?.[1] ?? -1] ?? "<")));
+  if (hasCrypto && !usesWebCrypto && !("node:crypto" in result.metafile.inputs)) return bundle(entry, toolchain, load, false);
+  for (const message of result.warnings) if (message.location && isOwn(message.location.file)) warn(describe(message));
   const imports = result.metafile.outputs["app.js"].imports.map(({ path }) => path);
   // A module that throws must do so for each instance of its importer.
   const isMoved = new Map(Object.keys(result.metafile.inputs).map((path) => [path, path === APPLICATION || path.startsWith("unavailable:") || !isAdapter(path)]));
   const statements = oxc.parseSync("app.mjs", code).module.staticImports.map(({ start, end }) => [start, end]);
   return {
-    ...openFactory(code, lineTable(codec.decode(mappings)), isMoved, statements),
+    ...openFactory(code, lineTable(positions), isMoved, statements),
     sources: sources.map(decodeURI).map((path) => (isAdapter(path) ? "euston:" : path)),
     inputs: result.metafile.inputs,
     readers,

@@ -4,6 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, renameS
 import { join, resolve } from "node:path";
 import { copyPackages, copyProject, OUTPUT, projectFiles, STAMP } from "../files.mjs";
 import { ADAPTER, digest, readIfPresent } from "../install.mjs";
+import { COMPONENT_FILES } from "../nest.mjs";
 import { say } from "../report.mjs";
 import { writeWit } from "../world.mjs";
 import { bundle } from "./bundle.mjs";
@@ -17,7 +18,7 @@ export async function buildHandler(entry, toolchain, load, variables) {
   const work = resolve(mkdtempSync(".euston/typescript-work-"));
   try {
     const wit = writeWit(join(work, "wit"), toolchain, bundled.interfaces, "handler");
-    const scripts = ["host.wit", "build/component.mjs", "build/bindings.mjs", "build/engine.mjs", "build/handler/factory.mjs", "build/handler/snapshot.mjs", "build/world.mjs"].map((name) => readFileSync(join(ADAPTER, name)));
+    const scripts = [...COMPONENT_FILES, "host.wit", "build/component.mjs", "build/bindings.mjs", "build/nest.mjs", "build/handler/factory.mjs", "build/handler/snapshot.mjs", "build/world.mjs"].map((name) => readFileSync(join(ADAPTER, name)));
     const inputs = digest(bundled.code, bundled.lines, variables.join(), toolchain, ...wit, ...scripts);
     if (readIfPresent(STAMP) !== inputs || !existsSync(join(OUTPUT, "app.wasm"))) {
       say(`compiling ${entry}`);

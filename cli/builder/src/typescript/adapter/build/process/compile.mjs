@@ -4,6 +4,7 @@ import { extname } from "node:path";
 import { BuildError } from "../report.mjs";
 import { describe, expandProperties, isOwn, LOADERS } from "../sources.mjs";
 import { linkModule } from "./esm.mjs";
+import { BCRYPT_SHORTCUT } from "./passwords.mjs";
 import { propertyClasses } from "./properties.mjs";
 import { analyse } from "./syntax.mjs";
 
@@ -22,6 +23,8 @@ import { analyse } from "./syntax.mjs";
  * @property {boolean} [usesTypes] Its code depends on the types of other files.
  * @property {string[]} [computed] The strings from which it may compute the name of an import.
  * @property {string[]} [located] Strings that may name a package whose files it reads.
+ * @property {boolean} [needsIntl]
+ * @property {boolean} [needsUnicode]
  * @property {boolean} [needsSockets]
  * @property {{ fetch: boolean, listen: boolean }} [startsServer] See process/catalogue.ts.
  */
@@ -112,6 +115,7 @@ export async function compile(path, source, isDeclaredModule, tools) {
   const linked = isModule ? linkModule(program, found) : undefined;
   const edits = linked?.edits ?? [];
   if (program.hashbang) edits.push([0, program.hashbang.end, ""]);
+  if (found.names.has("_ekskey")) for (const offset of found.bcryptLoops) edits.push([offset, offset, BCRYPT_SHORTCUT]);
   for (const { type, start, end, regex } of found.unsupported) {
     if (type === "ImportExpression") edits.push([start, start + "import".length, "$euston.import"]);
     else edits.push([start, end, regex ? expandProperties(regex, tools.rewritePattern) : "$euston.meta"]);
@@ -134,6 +138,8 @@ export async function compile(path, source, isDeclaredModule, tools) {
     computed: found.hasComputedImport ? computedNames(found) : undefined,
     located: [...found.located, ...(isOwn(path) && text.includes("node_modules") ? [...found.paths].filter((one) => one.includes("node_modules/") || found.paths.has("node_modules")).map((one) => one.replace(/^.*node_modules\//, "")) : [])],
     startsServer: { fetch: modules.includes("@hono/node-server") || found.names.has("createServer"), listen: found.names.has("listen") },
+    needsIntl: found.needs.has("intl"),
+    needsUnicode: found.needs.has("unicode"),
     needsSockets: modules.some((name) => /^(tls|dns(\/promises)?)$/.test(name) || SOCKET_NAMES.get(name)?.some((one) => found.names.has(one))),
   };
 }

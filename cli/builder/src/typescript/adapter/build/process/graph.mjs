@@ -8,6 +8,7 @@ import { BuildError } from "../report.mjs";
 import { INTERFACE, isOwn, RESOLUTION } from "../sources.mjs";
 import { compile } from "./compile.mjs";
 import { metadataCompiler } from "./decorators.mjs";
+import { passwordModule } from "./passwords.mjs";
 
 /** @typedef {import("./compile.mjs").Import & { target: string }} Edge See `Target` in process/positions.ts. */
 /** @typedef {Omit<import("./compile.mjs").Compiled, "code" | "lines" | "imports"> & { imports: Edge[], stamp: string, digest: string, isDeclaredModule: boolean, error?: string }} Unit */
@@ -105,6 +106,8 @@ export class Graph {
     if (INTERFACE.test(specifier)) return specifier;
     if (specifier === "euston" || specifier === "abort-controller" || isPlainHonoServer(specifier, importer)) return `adapter:${specifier}`;
     if (Object.hasOwn(PROCESS_PACKAGES, specifier)) return `adapter:${specifier}`;
+    const replacement = passwordModule(specifier, importer);
+    if (replacement) return replacement;
     const key = `${kind} ${dirname(importer)} ${specifier}`;
     const known = this.#cache.targets[key];
     if (known && existsSync(known)) return known;

@@ -1,9 +1,11 @@
 // Builds a process. The project's code is in files of the image, so an edit changes neither app.wasm nor shared/.
 
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
 import { copyPackages, copyProject, generatedFiles, OUTPUT, projectFiles, STAMP } from "../files.mjs";
 import { ADAPTER, digest, readIfPresent } from "../install.mjs";
+import { installIntl, intlDigest } from "../intl/pack.mjs";
+import { COMPONENT_FILES } from "../nest.mjs";
 import { say } from "../report.mjs";
 import { Graph } from "./graph.mjs";
 import { plan } from "./plan.mjs";
@@ -68,6 +70,7 @@ export async function buildProcess(given, toolchain, load, variables) {
   const fingerprint = (/** @type {string[]} */ paths) => JSON.stringify(paths.map((path) => [path, graph.unit(path).digest, graph.describe(path)]));
 
   mkdirSync(OUTPUT, { recursive: true });
+  const hasIntl = planned.needsIntl || variables.includes("TZ");
   const settings = {
     entry,
     // Its value is usually the default, which a container checks when it starts.
@@ -75,9 +78,11 @@ export async function buildProcess(given, toolchain, load, variables) {
     preload,
     interfaces,
     hasSockets: needsSockets || variables.includes("NODE_EXTRA_CA_CERTS"),
+    hasIntl,
+    hasUnicode: hasIntl || planned.needsUnicode,
     hasServer: process.env.EUSTON_WORKER !== "1",
   };
-  const runtime = [adapterDigest("euston", "node", "process", "runtime"), readFileSync(join(ADAPTER, "host.wit"))];
+  const runtime = [adapterDigest("euston", "node", "process", "runtime"), ...["host.wit", ...COMPONENT_FILES].map((name) => readFileSync(join(ADAPTER, name)))];
   const inputs = () => digest(tools, ...runtime, JSON.stringify({ ...settings, variables: readByPackages(settings.variables) }), fingerprint(libraries), ...contents(/^wit\/.*\.wit$/));
   await unlessCurrent("app.wasm", STAMP, inputs, async () => {
     say(`compiling the packages of ${given}`);
@@ -90,9 +95,10 @@ export async function buildProcess(given, toolchain, load, variables) {
       rmSync(work, { recursive: true });
     }
   });
-  await unlessCurrent("shared/compiled-packages", SHARED_STAMP, () => digest(tools, installed, readers.join(), fingerprint(shared)), () => {
+  await unlessCurrent("shared/compiled-packages", SHARED_STAMP, () => digest(tools, installed, readers.join(), fingerprint(shared), hasIntl ? intlDigest() : ""), async () => {
     rmSync(join(OUTPUT, "shared"), { recursive: true, force: true });
     copyPackages(readers);
+    if (hasIntl) cpSync(installIntl(await load("esbuild")), join(OUTPUT, "shared/intl"), { recursive: true, preserveTimestamps: true });
     writeArchive("shared/compiled-packages", graph, shared);
   });
   rmSync(join(OUTPUT, "files/app"), { recursive: true, force: true });

@@ -130,6 +130,7 @@ export async function plan(graph, entry, files, commands) {
   listMissing(graph, [...used]);
   await graph.reach(Object.values(packages).filter(isFile).filter(isSmall), isAvailable);
   const needsSockets = [...graph.units.values()].some((unit) => unit.needsSockets);
+  const needsIntl = [...graph.units.values()].some((unit) => unit.needsIntl);
   await graph.reach(Object.values(bins), isAvailable);
 
   const all = [...graph.units.keys()].sort();
@@ -144,6 +145,8 @@ export async function plan(graph, entry, files, commands) {
     readers: [...new Set([...all.flatMap((path) => (graph.unit(path).readsFiles && packageRoot(path)) || []), ...[...used].flatMap((path) => locatedPackages(graph, path))])],
     interfaces: [...new Set(all.flatMap((path) => graph.unit(path).imports.map(({ target }) => target)).filter((target) => INTERFACE.test(target)))].sort(),
     needsSockets,
+    needsIntl,
+    needsUnicode: all.some((path) => graph.unit(path).needsUnicode),
     names: { classes: Object.assign({}, ...all.map((path) => graph.unit(path).classes)), packages, bins, scripts, packageVariables: { npm_package_name: ownName, npm_package_version: version }, startsServer: { fetch: starts("fetch"), listen: starts("listen") } },
   };
 }

@@ -5,13 +5,15 @@ import { builtinModules } from "node:module";
 import { join } from "node:path";
 import { ADAPTER } from "../install.mjs";
 import { ABORT_CONTROLLER, builtinSource, modePlugin, PROCESS_PACKAGES } from "../modules.mjs";
+import { interfaceOf } from "../nest.mjs";
 import { BuildError, say, warn } from "../report.mjs";
 import { INTERFACE, RESOLUTION } from "../sources.mjs";
 import { componentize, writeWit } from "../world.mjs";
 import { lineCount } from "./compile.mjs";
 import { isFile } from "./graph.mjs";
+import { PASSWORD_MODULES } from "./passwords.mjs";
 
-/** @typedef {{ entry: string, variables: string[], preload: string[], interfaces: string[], hasSockets: boolean, hasServer: boolean }} Settings */
+/** @typedef {{ entry: string, variables: string[], preload: string[], interfaces: string[], hasSockets: boolean, hasServer: boolean, hasIntl: boolean, hasUnicode: boolean }} Settings */
 /** @typedef {{ names: string[], patterns: string[] }} Reads The variables that the packages read while they are evaluated. */
 
 /** @type {Reads} */
@@ -21,7 +23,8 @@ export const NO_READS = { names: [], patterns: [] };
 const STANDARD_MODULES = "node_modules/@bytecodealliance/jco-std/dist/wasi/0.2.x/node/24.x.x";
 
 /** The runtime imports all of these, but the component only those that the project needs. @param {string} name @param {Settings} settings */
-function isOmitted(name, { hasSockets, hasServer, interfaces }) {
+function isOmitted(name, { hasSockets, hasServer, hasUnicode, interfaces }) {
+  if (name === interfaceOf("unicode")) return !hasUnicode;
   return !interfaces.includes(name) && ((!hasSockets && /^(wasi:sockets|euston:process\/tls)/.test(name)) || (!hasServer && name.startsWith("euston:process/server")));
 }
 
@@ -63,6 +66,7 @@ async function bundleRuntime(esbuild, toolchain, settings) {
     prepare({
       ${Object.entries(PROCESS_PACKAGES).map(([name, source]) => `"adapter:${name}": () => (${source}),`).join("")}
       ${Object.entries(files).map(([name, file]) => `"${name}": () => require("${file}"),`).join("")}
+      ${Object.entries(PASSWORD_MODULES).map(([name, exports]) => `"${name}": () => ${exports},`).join("")}
       ${settings.interfaces.map((name, index) => `${JSON.stringify(name)}: () => interface${index},`).join("")}
     });`;
   const { outputFiles, metafile } = await esbuild.build({

@@ -1,6 +1,8 @@
 // Finds what a module's syntax tree imports, declares and refers to.
 
+import { needOf } from "../intl/uses.mjs";
 import { hasUnicodeProperties } from "../sources.mjs";
+import { isBcryptLoop } from "./passwords.mjs";
 
 /** @typedef {any} Node A node of ESTree. */
 /** @typedef {"import-statement" | "require-call" | "dynamic-import"} ImportKind */
@@ -64,6 +66,10 @@ export function analyse(program) {
     patternCalls: [],
     hasComputedImport: false,
     hasDecorator: false,
+    /** The offsets of their bodies. @type {number[]} */
+    bcryptLoops: [],
+    /** @type {Set<import("../intl/uses.mjs").Need | undefined>} */
+    needs: new Set(),
     hasTopLevelAwait: false,
   };
 
@@ -74,6 +80,7 @@ export function analyse(program) {
     const [pattern, flags] = node.callee?.name === "RegExp" && node.arguments.length === 2 ? node.arguments.map(literalText) : ["", ""];
     if (pattern && flags) node.regex = { pattern, flags };
     else if (/[uv]/.test(flags ?? "u")) found.patternCalls.push(node);
+    found.needs.add(needOf(node, parent, key));
     if (type === "Identifier") {
       found.names.add(node.name);
       if (node.name === "module" && (key === "arguments" || /^(filename|path)$/.test(parent.property?.name))) found.names.add("__filename");
@@ -95,6 +102,7 @@ export function analyse(program) {
     if (node.id?.name && (/^(Class|Function)/.test(type) || /Class|Function/.test(node.init?.type))) found.definitions.add(node.id.name);
     if (type === "Decorator") found.hasDecorator = true;
     if (type === "ImportExpression" || node.meta?.name === "import" || hasUnicodeProperties(node)) found.unsupported.push(node);
+    if (isBcryptLoop(node)) found.bcryptLoops.push(node.body.start + 1);
     if (type === "ExpressionStatement") found.statementStarts.add(start);
     if (isTopLevel && (type === "AwaitExpression" || node.await)) found.hasTopLevelAwait = true;
     if (/^(AssignmentE|UpdateE|ForIn|ForOf)/.test(type)) for (const name of patternNames(node.left ?? node.argument)) found.assigned.add(name);

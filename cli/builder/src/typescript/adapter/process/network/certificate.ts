@@ -1,7 +1,7 @@
 // Describes a peer's certificate (RFC 5280) for the program. The host has verified it.
 
 import { createHash } from "node:crypto";
-import { content, members } from "../../node/key-formats.ts";
+import { content, members } from "../../node/crypto/der.ts";
 import { formatAddress, isIP, parseAddress } from "./addresses.ts";
 
 export interface Certificate {

@@ -1,0 +1,35 @@
+// Compares cryptography, password hashes and Intl in a deployed copy of compiled/ with Node.js.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { binary, json, NATIVE_ENV, pod, run, startNative } from "./harness.mjs";
+
+/** The polyfills' data differs from that of Node.js here: in day periods, the form of zones, and ordinals. */
+const KNOWN = [/^(toLocale(Time)?String|date) en-IN (\{\}|.*(hour|timeStyle))/, /^date (pt-BR|zh-TW) .*(timeZoneName|dateStyle)/, /^plural es-MX .*ordinal/];
+
+Object.assign(NATIVE_ENV, { TZ: "Europe/Berlin", LC_ALL: "C" });
+const native = await startNative();
+
+for (const suite of ["cryptography", "passwords", "numbers", "dates", "text", "localTime"]) {
+  test(suite, async () => {
+    const [actual, expected] = await Promise.all([pod, native].map((url) => json(`${url}/${suite}`)));
+    const outcome = (result) => JSON.stringify(result?.error ?? result);
+    const names = Object.keys(expected);
+    assert.ok(names.length > 0);
+    assert.deepEqual(names.filter((name) => expected[name].error && !name.includes("invalid")), []);
+    const differing = names.filter((name) => (KNOWN.some((pattern) => pattern.test(name)) ? actual[name].error : outcome(actual[name]) !== outcome(expected[name])));
+    assert.equal(differing.length, 0, differing.map((name) => `${name}: ${JSON.stringify(actual[name])} instead of ${outcome(expected[name])}`).join("\n"));
+  });
+}
+
+test("missing data is an error that names it", async () => {
+  const results = await json(`${pod}/withoutData`);
+  for (const name of ["buddhist", "japanese", "dictionary"]) assert.match(results[name].message, new RegExp(name));
+});
+
+test("each container generates other keys", async () => {
+  const generate = () => run(binary, ["app", "run", "--", "node", "-p", "require('crypto').createECDH('prime256v1').generateKeys('hex')"]);
+  const [first, second] = await Promise.all([generate(), generate()]);
+  assert.match(first.stdout + second.stdout, /^(04\w{128}\n){2}$/);
+  assert.notEqual(first.stdout, second.stdout);
+});
