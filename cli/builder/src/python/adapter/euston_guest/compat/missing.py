@@ -20,6 +20,18 @@ def patch_jwt(module: Any) -> None:
         module.HMACAlgorithm._is_der_key = staticmethod(lambda key: bool(DER_KEY.match(key)))
 
 
+def patch_django_context(module: Any) -> None:
+    """Django before 5.2.8 copies a template's context with `copy(super())`, whose meaning CPython 3.14 has changed."""
+
+    def duplicate(context: Any) -> Any:
+        other = object.__new__(type(context))
+        vars(other).update(vars(context), dicts=list(context.dicts))
+        return other
+
+    if "super" in module.BaseContext.__copy__.__code__.co_names:
+        module.BaseContext.__copy__ = duplicate
+
+
 def do_not_serve(*_args: Any, **_options: Any) -> None:
     """Replaces the start of a server, which some programs have at their top level. The node serves."""
 
@@ -32,4 +44,10 @@ def patch_uvicorn(module: Any) -> None:
     module.run = do_not_serve
 
 
-PATCHES = {"hashlib": patch_hashlib, "jwt.algorithms": patch_jwt, "flask": patch_flask, "uvicorn": patch_uvicorn}
+PATCHES = {
+    "hashlib": patch_hashlib,
+    "jwt.algorithms": patch_jwt,
+    "django.template.context": patch_django_context,
+    "flask": patch_flask,
+    "uvicorn": patch_uvicorn,
+}

@@ -44,12 +44,13 @@ def patch_handler(module: Any) -> None:
             return resolve(self, request)
         from django.apps import apps
         from django.urls import Resolver404, ResolverMatch
+        from django.views.static import serve
 
         path = apps.is_installed("django.contrib.staticfiles") and find_file(request.path.removeprefix(prefix))
         try:
             own = resolve(self, request)
             # The project's route for these files may check permissions. One for all paths does not count.
-            if not path or prefix.strip("/").rpartition("/")[2] in own.route:
+            if not path or (prefix.strip("/").rpartition("/")[2] in own.route and own.func is not serve):
                 return own
         except Resolver404:
             if not path:
