@@ -40,7 +40,7 @@ for name in $names; do
     cp -R "$project" "$work/project"
     {
         grep -rh '^import .* from "wasi:' "$project" || true
-        echo 'export default { fetch() {} };'
+        echo 'import "node:crypto"; export default { fetch() {} };'
     } | sed 's/^import .* from/import/' >"$work/project/empty.js"
     (cd "$work/project" && EUSTON_MODE=$mode node "$cli/builder/src/typescript/adapter/build.mjs" empty.js)
     echo "$inputs" >"$stamp"
