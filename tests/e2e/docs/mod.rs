@@ -45,6 +45,7 @@ pages! {
     network: "guides/network",
     protect: "guides/protect",
     python: "guides/python",
+    python_native: "guides/python-native",
     quick_start: "guides/quick-start",
     rust: "guides/rust",
     scale_to_zero: "guides/scale-to-zero",
