@@ -78,6 +78,8 @@ const PROBES = {
     const damaged = Buffer.from(packed).fill(0, packed.length - 8, packed.length - 4);
     return [codeOf(() => zlib.gunzipSync(packed, { maxOutputLength: 99 })), zlib.deflateRawSync("aaaaaaaa", { level: 0 }).length, [damaged, packed.subarray(0, 12)].map((one) => codeOf(() => zlib.gunzipSync(one)))];
   },
+  unusedWasm: () => void WebAssembly.compile(Buffer.from("\0asm\x01\0\0\0")).then(WebAssembly.instantiate),
+  server: () => ["http", "https"].map((name) => require("node:http").createServer() instanceof require(name).Server),
   console: () => void (console.group("group"), console.table([{ a: 1 }]), console.count(), console.groupEnd()),
   patterns: () => ["\\p{Lu}", String.raw`[^\P{Ll}a]`, "\\[\\p{Emoji_Presentation}"].map((source) => "aË ë[😀".match(new RegExp(source, "gu"))),
   code: () => [require("node:vm").runInThisContext("1 + 1"), new RegExp("^\\p{Lu}/$", "u").test("Ë/")],

@@ -1,3 +1,3 @@
 import node from "@astrojs/node";
 
-export default { output: "server", adapter: node({ mode: "standalone" }) };
+export default { output: "server", adapter: node({ mode: "standalone" }), security: { allowedDomains: [{ hostname: "127.0.0.1" }] } };

@@ -104,17 +104,19 @@ class ClientRequest extends OutgoingMessage {
 }
 
 export function withProtocol(protocol: string): object {
+  // Programs find a server's protocol with `instanceof`.
+  const OwnServer = protocol === "https:" ? class extends Server {} : Server;
   const module: Record<string, unknown> = {
     ...upstream,
     ...agentsFor(protocol),
     ClientRequest,
     IncomingMessage,
     OutgoingMessage,
-    Server,
+    Server: OwnServer,
     ServerResponse,
     validateHeaderName,
     validateHeaderValue,
-    createServer: (...args: unknown[]) => new Server(...args),
+    createServer: (...args: unknown[]) => new OwnServer(...args),
     request: (...args: unknown[]) => new ClientRequest(protocol, module.globalAgent, args),
     get: (...args: unknown[]) => new ClientRequest(protocol, module.globalAgent, args).end(),
   };

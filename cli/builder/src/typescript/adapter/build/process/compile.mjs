@@ -118,6 +118,7 @@ export async function compile(path, source, isDeclaredModule, tools) {
   if (found.names.has("_ekskey")) for (const offset of found.bcryptLoops) edits.push([offset, offset, BCRYPT_SHORTCUT]);
   for (const { type, start, end, regex } of found.unsupported) {
     if (type === "ImportExpression") edits.push([start, start + "import".length, "$euston.import"]);
+    else if (type === "Identifier") edits.push([start, start, '$euston.wasm(typeof WebAssembly!="undefined"&&'], [end, end, ")"]);
     else edits.push([start, end, regex ? expandProperties(regex, tools.rewritePattern) : "$euston.meta"]);
   }
   for (const { arguments: [first, last] } of found.patternCalls) edits.push([first.start, first.start, "...$euston.pattern("], [last.end, last.end, ")"]);

@@ -46,7 +46,7 @@ export function analyse(program) {
     imports: [],
     /** The uses of imported names. @type {{ node: Node, isCalled: boolean, isShorthand: boolean }[]} */
     references: [],
-    /** `import.meta`, `import()`, and regular expressions that the engine cannot compile. @type {Node[]} */
+    /** `import.meta`, `import()`, `WebAssembly`, and regular expressions that the engine cannot compile. @type {Node[]} */
     unsupported: [],
     /** Of variables and properties. A use of the module's path counts as `__filename`. @type {Set<string>} */
     names: new Set(),
@@ -103,6 +103,7 @@ export function analyse(program) {
     if (type === "Decorator") found.hasDecorator = true;
     if (type === "ImportExpression" || node.meta?.name === "import" || hasUnicodeProperties(node)) found.unsupported.push(node);
     if (isBcryptLoop(node)) found.bcryptLoops.push(node.body.start + 1);
+    if (node.object?.name === "WebAssembly" && /^(compile|instantiate)$/.test(node.property.name) && (key === "callee" || key === "arguments")) found.unsupported.push(node.object);
     if (type === "ExpressionStatement") found.statementStarts.add(start);
     if (isTopLevel && (type === "AwaitExpression" || node.await)) found.hasTopLevelAwait = true;
     if (/^(AssignmentE|UpdateE|ForIn|ForOf)/.test(type)) for (const name of patternNames(node.left ?? node.argument)) found.assigned.add(name);
