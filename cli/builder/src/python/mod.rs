@@ -2,7 +2,6 @@
 
 pub(crate) mod detect;
 pub(crate) mod resolver;
-mod shell;
 pub(crate) mod start;
 #[cfg(test)]
 mod tests;

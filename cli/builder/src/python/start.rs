@@ -1,8 +1,8 @@
 //! How a Procfile or Dockerfile starts a Python application: its server, and the commands before that.
 
-use super::shell::{self, Command};
 use crate::docker;
 use crate::handler::shell_word;
+use crate::shell::{self, Command};
 use crate::tree::{Tree, extension, file_name, join};
 
 /// Programs whose argument is `MODULE[:ATTRIBUTE]`.

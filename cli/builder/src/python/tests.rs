@@ -2,8 +2,9 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::start::Start;
-use super::{detect, resolver, shell};
+use super::{detect, resolver};
 use crate::handler::{Build, shell_word};
+use crate::shell;
 use crate::tree::Tree;
 
 fn tree(file: &str, text: &str) -> Tree {
