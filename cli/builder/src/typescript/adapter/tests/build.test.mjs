@@ -80,9 +80,9 @@ test("a package is not loaded during the build if it imports a module that must 
 });
 
 test("a process's snapshot leaves out the packages that depend on their container, and sockets that it does not use", (context) => {
-  const packages = { pure: "new Date(0), process.env.UNSET", random: "Promise.resolve().then(Math.random)", time: "new Date()", variable: "process.env.KEY", writer: "process.env.A = 1" };
+  const packages = { pure: "new Date(0), process.env.UNSET, () => require('./deep')", random: "Promise.resolve().then(Math.random)", time: "new Date()", variable: "process.env.KEY", writer: "process.env.A = 1" };
   const files = Object.fromEntries(Object.entries(packages).map(([name, code]) => [`node_modules/${name}/index.js`, code]));
-  const cwd = project(context, { ...files, "node_modules/all/index.js": Object.keys(packages).map((name) => `require("${name}");`).join(""), "app.js": 'import "all";' });
+  const cwd = project(context, { ...files, "node_modules/pure/deep.js": `"use strict"; ${"[".repeat(100)}${"]".repeat(100)}`, "node_modules/all/index.js": Object.keys(packages).map((name) => `require("${name}");`).join(""), "app.js": 'import "all";' });
   const env = { ...process.env, EUSTON_MODE: "process", EUSTON_VARIABLES: "KEY" };
   const { stderr } = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.js"], { cwd, env, encoding: "utf8", timeout: 600_000 });
   assert.match(stderr, /build: time uses the time, variable uses the variable KEY, writer uses the variable A, .*random uses randomness\n$/);

@@ -20,6 +20,7 @@ import { analyse } from "./syntax.mjs";
  * @property {string[]} [exported] The exports of an ES module, if they are known.
  * @property {boolean} [readsFiles] It refers to its own location.
  * @property {object} [classes] See process/patterns.ts.
+ * @property {boolean} [isDeep] The engine's parser may refuse it, which must fail only its import.
  * @property {boolean} [usesTypes] Its code depends on the types of other files.
  * @property {string[]} [computed] The strings from which it may compute the name of an import.
  * @property {string[]} [located] Strings that may name a package whose files it reads.
@@ -30,6 +31,8 @@ import { analyse } from "./syntax.mjs";
  */
 
 const START = "(function(exports,require,module,__filename,__dirname,$euston){";
+/** Of a syntax tree. The engine's limit is about 70 nested arrays, and more for other nodes. */
+const DEPTH_MAX = 56;
 const TEXT_FILES = [".html", ".txt", ".sql"];
 /** A file needs sockets if it imports one of these modules, and has one of these names. Express imports `net` only for `isIP`. @type {Map<string, string[]>} */
 const SOCKET_NAMES = new Map([
@@ -135,6 +138,7 @@ export async function compile(path, source, isDeclaredModule, tools) {
     exported: found.names.has("exports") ? undefined : linked?.exported,
     readsFiles: found.names.has("__dirname") || found.names.has("__filename") || found.unsupported.some(({ meta }) => meta),
     usesTypes,
+    isDeep: found.depth > DEPTH_MAX,
     classes: propertyClasses(found.patterns),
     computed: found.hasComputedImport ? computedNames(found) : undefined,
     located: [...found.located, ...(isOwn(path) && text.includes("node_modules") ? [...found.paths].filter((one) => one.includes("node_modules/") || found.paths.has("node_modules")).map((one) => one.replace(/^.*node_modules\//, "")) : [])],

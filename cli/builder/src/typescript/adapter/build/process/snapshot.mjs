@@ -93,11 +93,11 @@ async function bundleRuntime(esbuild, toolchain, settings) {
 function librarySource(graph, paths) {
   let line = 2;
   const entries = paths.map((id) => {
-    const [{ isStrict, imports }, text] = [graph.unit(id), graph.read(id).toString()];
+    const [{ isStrict, isDeep, imports }, text] = [graph.unit(id), graph.read(id).toString()];
     const [lines, code] = [text.slice(0, text.indexOf("\n")), text.slice(text.indexOf("\n") + 1)];
     const eager = imports.filter(({ target, isEager }) => isEager && isFile(target)).map(({ target }) => target);
     // The engine compiles a module completely, but only as strict code.
-    const entry = `{...${JSON.stringify({ id, line, lines, eager, ...graph.describe(id) })},code:${isStrict ? code : JSON.stringify(code)}},`;
+    const entry = `{...${JSON.stringify({ id, line, lines, eager, ...graph.describe(id) })},code:${isStrict && !isDeep ? code : JSON.stringify(code)}},`;
     line += lineCount(entry);
     return entry;
   });

@@ -66,6 +66,7 @@ export function analyse(program) {
     patternCalls: [],
     hasComputedImport: false,
     hasDecorator: false,
+    depth: 0,
     /** The offsets of their bodies. @type {number[]} */
     bcryptLoops: [],
     /** @type {Set<import("../intl/uses.mjs").Need | undefined>} */
@@ -114,7 +115,7 @@ export function analyse(program) {
 
     isEager &&= !CONDITIONAL.test(type);
     isTopLevel &&= !type.includes("Function");
-    ancestors.push(node);
+    found.depth = Math.max(found.depth, ancestors.push(node));
     for (const name in node) {
       const value = node[name];
       if (Array.isArray(value)) {
