@@ -1,9 +1,11 @@
 //! `[release]`
 
-use super::{DEPLOYMENTS, JOBS, SERVER, SLEEPER, expect_lines, no_command_remains, write_project};
+use super::{
+    DEPLOYMENTS, JOBS, PODS, SERVER, SLEEPER, expect_lines, no_command_remains, write_project,
+};
 use crate::deploy::{euston, spawn, stdout};
 use crate::harness::cluster::{Cluster, finish};
-use crate::harness::events::{delete, get};
+use crate::harness::events::{delete, get, until_object};
 use crate::harness::site::assert_fails;
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
@@ -97,4 +99,23 @@ async fn release_commands_take_turns_and_precede_their_rollouts() {
         [first, second].map(|child| finish(child, "deploy").status.success()),
         [false, true]
     );
+}
+
+#[tokio::test]
+async fn a_release_command_does_not_run_again_after_a_restart_of_its_node() {
+    let cluster = Cluster::start(&[]);
+    write_project(
+        &cluster,
+        "daemon.wasm",
+        &["worker = true\nrelease.command = 'idle'"],
+    );
+    let mut deploying = spawn(&cluster, "deploy");
+    expect_lines(deploying.stderr.take())("[release] limit");
+    deploying.kill().unwrap();
+    deploying.wait().unwrap();
+    let cluster = cluster.kill_and_restart();
+    until_object(&cluster.client().await, PODS, |pods| {
+        pods.to_string().contains("does not start again")
+    })
+    .await;
 }

@@ -4,7 +4,7 @@ use euston_api::release::{ATTACHED, COMMAND, RELEASE_COMMAND_LABEL};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
-/// Whether the container runs for one attached client. `attempt` counts its earlier starts.
+/// Whether the container runs for one attached client.
 ///
 /// # Errors
 /// If it must not start.
@@ -12,7 +12,7 @@ pub(super) fn check(
     pod: &Pod,
     container: &str,
     is_command: bool,
-    attempt: i32,
+    has_run: bool,
 ) -> Result<bool, String> {
     let is_release_command = pod
         .labels()
@@ -23,7 +23,7 @@ pub(super) fn check(
             .iter()
             .flat_map(|spec| &spec.containers)
             .any(|one| one.name == container);
-    if is_release_command && attempt > 0 {
+    if is_release_command && has_run {
         Err(
             "the command was interrupted by a restart of its node, and does not start again"
                 .to_owned(),
@@ -36,7 +36,7 @@ pub(super) fn check(
         Ok(false)
     } else if !is_command {
         Err("the image is a handler or a site, which runs no commands; Python and TypeScript need process mode".to_owned())
-    } else if attempt > 0 {
+    } else if has_run {
         Err("the command was interrupted, and does not start again without its client".to_owned())
     } else {
         Ok(true)

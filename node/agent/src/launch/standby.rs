@@ -194,6 +194,7 @@ impl Launcher {
             dir: &dir,
             ip,
             attempt: 0,
+            has_run: false,
             is_returning: false,
         };
         let mut shared = None;

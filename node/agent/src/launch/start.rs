@@ -40,6 +40,8 @@ pub(crate) struct ContainerStart<'a> {
     pub(crate) ip: IpAddr,
     /// The number of its earlier starts.
     pub(crate) attempt: i32,
+    /// Also after a start that a restart of the node interrupted, which `attempt` may not count.
+    pub(crate) has_run: bool,
     /// It ran in the node's previous process until a moment ago.
     pub(crate) is_returning: bool,
 }
@@ -139,12 +141,13 @@ impl Launcher {
             dir,
             ip,
             attempt,
+            has_run,
             ..
         } = *start;
         // Decode the pod only now: thousands may be waiting, and a whole pod takes about 18 KiB.
         let (pod, spec) = (&start.pod.whole(), start.pod.spec());
         let is_attached =
-            super::attached::check(pod, &desired.name, image.application.is_command(), attempt)
+            super::attached::check(pod, &desired.name, image.application.is_command(), has_run)
                 .map_err(config_error)?;
         let setup = setup::container(self, pod, &desired.name, dir, ip, since, &image).await;
         let mut setup = setup.map_err(config_error)?;

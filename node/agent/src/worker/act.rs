@@ -109,6 +109,7 @@ impl Worker {
         );
         let Some(ip) = self.observed.ip else { return };
         let is_returning = self.returning.is_some();
+        let has_run = self.observed.containers[index].ran;
         self.op(async move {
             let start = ContainerStart {
                 uid: &uid,
@@ -117,6 +118,7 @@ impl Worker {
                 dir: &dir,
                 ip,
                 attempt,
+                has_run,
                 is_returning,
             };
             match context.launcher.start_container(start).await {
