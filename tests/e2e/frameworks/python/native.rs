@@ -37,7 +37,7 @@ mod nightly {
             let count = if group == "postgres" { 5 } else { 2 };
             let words = |host| ["cases.py", group, host, &port, &plain][..count].to_vec();
             let mut native = project.command(&python);
-            // libjpeg's vector code decodes corrupt input differently.
+            // libjpeg's vector code may round differently.
             let expected = succeed(native.args(words("127.0.0.1")).env("JSIMD_FORCENONE", "1"));
             assert!(expected.lines().count() > 3, "{expected}");
             assert_eq!(in_pod(&words("host.euston.internal")), expected, "{group}");

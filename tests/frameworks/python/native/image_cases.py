@@ -36,7 +36,9 @@ def rows() -> Iterator[tuple[object, ...]]:
             corrupt[at := generator.randrange(700)] = generator.randrange(256)
             # This is a chunk's length. With 32 bits, reading over 2 GiB raises OverflowError.
             if (kind, at) != ("PNG", 33):
-                yield kind, at, outcome(decode, corrupt)
+                result = outcome(decode, corrupt)
+                # JPEG has no checksum, and the pixels of a damaged block depend on the machine.
+                yield kind, at, result[0] if kind == "JPEG" and isinstance(result, tuple) else result
     yield "too wide", outcome(encode, Image.new("L", (70000, 1)), "JPEG")
     # A `longjmp` that left the stack pointer behind would exhaust the stack.
     no_table = encode(image, "JPEG").replace(b"\xff\xc4\x00\x1f\x00", b"\xff\xc4\x00\x1f\x0f")
