@@ -17,6 +17,14 @@ abi3={abi3}
 pointer_width=32
 suppress_build_script_link_lines=true
 """
+# Before 0.27, PyO3 uses `std::os::wasi`, which is unstable for this target.
+RUSTC_WRAPPER = """\
+#!/bin/sh
+if [ "$CARGO_CRATE_NAME $CARGO_PKG_VERSION_MAJOR" = "pyo3 0" ] && [ "$CARGO_PKG_VERSION_MINOR" -lt 27 ]; then
+    exec env RUSTC_BOOTSTRAP=1 "$@" '-Zcrate-attr=feature(wasip2)'
+fi
+exec "$@"
+"""
 # A package's own profile takes several times as long. A recipe can override these.
 PROFILE = {
     "CARGO_PROFILE_RELEASE_OPT_LEVEL": "1",
@@ -42,7 +50,11 @@ def compile_crate(source: Path, manifest: Path, abi3: str, env: dict[str, str], 
             file.write("\n[workspace]\n")
     output.mkdir(exist_ok=True)
     (output / "pyo3.cfg").write_text(PYO3_CONFIG.format(version=abi3 or PYTHON, abi3=str(bool(abi3)).lower()))
+    wrapper = output / "rustc-wrapper"
+    wrapper.write_text(RUSTC_WRAPPER)
+    wrapper.chmod(0o755)
     own = {
+        "RUSTC_WRAPPER": str(wrapper),
         "PYO3_CONFIG_FILE": str(output / "pyo3.cfg"),
         "PYO3_BUILD_EXTENSION_MODULE": "1",
         "CARGO_TARGET_DIR": str(output),
