@@ -80,6 +80,7 @@ const PROBES = {
   },
   unusedWasm: () => void WebAssembly.compile(Buffer.from("\0asm\x01\0\0\0")).then(WebAssembly.instantiate),
   server: () => ["http", "https"].map((name) => require("node:http").createServer() instanceof require(name).Server),
+  operators: () => stream.Readable.from([1, 2]).map((one) => one * 2).toArray(),
   console: () => void (console.group("group"), console.table([{ a: 1 }]), console.count(), console.groupEnd()),
   patterns: () => ["\\p{Lu}", String.raw`[^\P{Ll}a]`, "\\[\\p{Emoji_Presentation}"].map((source) => "aË ë[😀".match(new RegExp(source, "gu"))),
   code: () => [require("node:vm").runInThisContext("1 + 1"), new RegExp("^\\p{Lu}/$", "u").test("Ë/")],

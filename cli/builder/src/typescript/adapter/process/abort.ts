@@ -99,3 +99,6 @@ export function acceptSignals(): void {
     signal.addEventListener("abort", () => this.removeEventListener(type, listener, rest));
   };
 }
+
+// readable-stream keeps the classes that exist when it loads.
+Object.assign(globalThis, { AbortController, AbortSignal });

@@ -1,9 +1,9 @@
 // The globals of a process.
 
+import { AbortController, AbortSignal, acceptSignals } from "./abort.ts";
 import { defineGlobals } from "../runtime/globals.ts";
 import { standardInput } from "../node/fs/descriptors.ts";
 import { noteUse } from "../runtime/snapshot.ts";
-import { AbortController, AbortSignal, acceptSignals } from "./abort.ts";
 import "./intl/methods.ts";
 import { createIntl } from "./intl/namespace.ts";
 import { globalConsole } from "./node/console.ts";

@@ -53,7 +53,7 @@ function plugin(toolchain, settings) {
 /** It has all of Node.js's modules, so that importing another one needs no new snapshot. @param {typeof import("esbuild")} esbuild @param {string} toolchain @param {Settings} settings */
 async function bundleRuntime(esbuild, toolchain, settings) {
   const files = {
-    ...Object.fromEntries(builtinModules.filter((name) => builtinSource(name, "process")).map((name) => [`node:${name}`, `node:${name}`])),
+    ...Object.fromEntries(builtinModules.filter((name) => !name.startsWith("node:") && builtinSource(name, "process")).map((name) => [`node:${name}`, `node:${name}`])),
     "node:sqlite": "node:sqlite",
     "adapter:euston": "./euston/index.ts",
     "adapter:abort-controller": "abort-controller",
