@@ -9,7 +9,7 @@ import shutil
 from dataclasses import asdict
 from pathlib import Path
 
-from . import corrections, image
+from . import corrections, dockerignore, image
 from .component import componentize, copy_library
 from .image import BUILD, copy_project, fingerprint
 from .project import Entry
@@ -22,6 +22,7 @@ SNAPSHOTS_KEPT = 16
 
 def build(toolchain: Toolchain, entry: Entry) -> None:
     listing, _ = image.list_project()
+    listing.files = dockerignore.apply(Path(), listing.files, entry)
     library, packages = fetch(toolchain)
     settings = {**asdict(entry), "is_worker": os.environ.get("EUSTON_WORKER") == "1"}
     state = {"snapshot": identify(toolchain, packages), "project": fingerprint([settings, listing.directories], listing.files)}

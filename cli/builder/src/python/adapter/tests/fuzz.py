@@ -1,10 +1,12 @@
-"""A fuzz target for the guest's parsers. With the package atheris, in the adapter's directory: python -m tests.fuzz -max_total_time=60"""
+"""A fuzz target for the adapter's parsers. With the package atheris, in the adapter's directory: python -m tests.fuzz -max_total_time=60"""
 
 import contextlib
 import sqlite3
 import sys
 
 from euston import _columns, _sql
+from euston_build import dockerignore
+from euston_build.system import BuildError
 from euston_guest.process import certificates, ciphers, command_line, headers
 
 
@@ -14,6 +16,8 @@ def check(data: bytes) -> None:
         certificates.describe(data)
     with contextlib.suppress(ValueError):
         assert set(ciphers.select(text)) <= ciphers.SUITES.keys()
+    with contextlib.suppress(BuildError):
+        dockerignore.parse(text)
     for program in ("python", "gunicorn"):
         with contextlib.suppress(command_line.UsageError):
             command_line.parse([program, *text.split(" ")])
@@ -29,7 +33,7 @@ def check(data: bytes) -> None:
 if __name__ == "__main__":
     import atheris
 
-    for module in (_columns, _sql, certificates, ciphers, command_line, headers):
+    for module in (_columns, _sql, certificates, ciphers, command_line, dockerignore, headers):
         for function in vars(module).values():
             if hasattr(function := getattr(function, "__wrapped__", function), "__code__"):
                 atheris.instrument_func(function)
