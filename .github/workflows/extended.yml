@@ -31,4 +31,6 @@ jobs:
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-nextest@0.9.132
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.part == 'tests'
       - run: sudo --preserve-env env "PATH=$PATH" .ci/extended ${{ matrix.part }}
