@@ -149,7 +149,7 @@ fn the_builder_imports_only_lower_layers() {
             &["go", "python", "rust", "typescript"],
             &["language"],
             &["docker", "handler"],
-            &["cache", "toolchain", "tree"],
+            &["cache", "shell", "toolchain", "tree"],
         ],
     );
 }
