@@ -48,6 +48,10 @@ const CODE: &[Limit] = &[
         ],
         "a SQLite file is separate in each pod, and the next deployment erases it; to use the replicated database instead, add `sqlite-files = { \"FILE\" = \"default\" }` under [stores]",
     ),
+    (
+        &["MEDIA_ROOT =", "UPLOAD_FOLDER"],
+        "uploaded files are separate in each pod, and the next deployment erases them; mount their directory under [volumes], or use an object store",
+    ),
 ];
 
 /// How certain it is that a line defines the application, most certain first.
@@ -186,11 +190,10 @@ fn served<'a>(tree: &Tree, sources: &[(&'a str, &str)]) -> Vec<(Evidence, &'a st
                 .iter()
                 .any(|name| std::path::Path::new(path).ends_with(name))
         })?;
-        let name = attribute.trim_end_matches("()");
-        let call = if is_factory(name) || name != attribute {
-            "()"
-        } else {
-            ""
+        let (name, call) = match attribute.find('(') {
+            Some(start) if attribute.ends_with(')') => attribute.split_at(start),
+            _ if is_factory(attribute) => (attribute, "()"),
+            _ => (attribute, ""),
         };
         is_identifier(name).then(|| (evidence, *path, format!("{name}{call}")))
     };

@@ -1,5 +1,7 @@
 //! How a Procfile or Dockerfile starts a Python application: its server, and the commands before that.
 
+use std::collections::BTreeSet;
+
 use crate::docker;
 use crate::handler::shell_word;
 use crate::shell::{self, Command};
@@ -27,6 +29,18 @@ const PROGRAMS: &[&str] = &[
     "celery",
     "rq",
 ];
+/// Prefixes of the variables that only an image's tools or its server need.
+const TOOL_VARIABLES: &[&str] = &[
+    "PATH",
+    "PORT",
+    "PYTHONUNBUFFERED",
+    "PYTHONDONTWRITE",
+    "PIP_",
+    "POETRY_",
+    "UV_",
+    "VIRTUAL_ENV",
+    "DEBIAN_",
+];
 const MIGRATES: &[&str] = &["migrate", "upgrade", "apply"];
 /// Scripts can call each other, and themselves.
 const SCRIPTS_MAX: usize = 16;
@@ -44,11 +58,12 @@ impl Start {
     pub(crate) fn read(tree: &Tree) -> Self {
         let mut start = Self::default();
         let (mut file, mut web, mut release) = ("Procfile", Vec::new(), Vec::new());
+        let mut variables = BTreeSet::new();
         let lines = tree.text(file).trim_start_matches('\u{feff}').lines();
         for (name, script) in lines.filter_map(|line| line.trim().split_once(':')) {
             match name.trim() {
                 "web" => web = shell::commands(script),
-                "release" => release = expand(tree, shell::commands(script)),
+                "release" => release = expand(tree, shell::commands(script), &mut BTreeSet::new()),
                 name if name.starts_with('#') => {}
                 name => start.warnings.push(format!(
                     "{file}: the process {name:?} does not run; add it under [[workers]]"
@@ -58,18 +73,31 @@ impl Start {
         if web.is_empty()
             && let Some(path) = docker::find(tree, "")
         {
-            web = of_dockerfile(tree.text(path));
+            web = of_dockerfile(tree.text(path), &mut variables);
             file = if release.is_empty() { path } else { file };
         }
-        let mut web = expand(tree, web);
+        let mut web = expand(tree, web, &mut variables);
+        start.name_variables(file, variables);
         // Without a known server, the last command is the one that serves.
         let server = web.iter().rposition(is_server).or(web.len().checked_sub(1));
-        if let Some(server) = server.map(|index| web.remove(index)).filter(is_server) {
-            start.read_server(file, &server.words);
+        match server.map(|index| web.remove(index)) {
+            Some(server) if is_server(&server) => start.read_server(file, &server.words),
+            Some(script) if is_python(&script) => start.warnings.push(format!(
+                "{file}: the entry is imported, so code under `__main__` does not run; if it does more than start the server, set `args = {:?}`", script.words
+            )),
+            _ => {}
         }
         web.retain(|command| is_python(command) && !is_server(command));
         start.choose_release(file, release, web);
         start
+    }
+
+    fn name_variables(&mut self, file: &str, mut names: BTreeSet<String>) {
+        names.retain(|name| !TOOL_VARIABLES.iter().any(|prefix| name.starts_with(prefix)));
+        if !names.is_empty() {
+            let names = Vec::from_iter(names);
+            self.warnings.push(format!("{file}: the variables {names:?} are not taken over; set those that the application reads under [env]"));
+        }
     }
 
     fn read_server(&mut self, file: &str, words: &[String]) {
@@ -119,6 +147,13 @@ impl Start {
     }
 }
 
+/// The names in words of the form `NAME=VALUE`.
+fn assigned(words: &[impl AsRef<str>]) -> impl Iterator<Item = String> {
+    words
+        .iter()
+        .filter_map(|word| Some(word.as_ref().split_once('=')?.0.to_owned()))
+}
+
 fn has_word(command: &Command, words: &[&str]) -> bool {
     command
         .words
@@ -146,7 +181,7 @@ fn is_python(command: &Command) -> bool {
 }
 
 /// The last stage's `ENTRYPOINT` and `CMD`. `docker::read` omits those that need a shell.
-fn of_dockerfile(text: &str) -> Vec<Command> {
+fn of_dockerfile(text: &str, variables: &mut BTreeSet<String>) -> Vec<Command> {
     let lines = text
         .lines()
         .map(str::trim)
@@ -165,6 +200,15 @@ fn of_dockerfile(text: &str) -> Vec<Command> {
             "FROM" => (entrypoint, cmd) = Default::default(),
             "ENTRYPOINT" => entrypoint = script(),
             "CMD" => cmd = script(),
+            // Those of all stages, because one can start from another.
+            "ENV" => match rest.split_whitespace().next() {
+                Some(name) if !name.contains('=') => variables.extend([name.to_owned()]),
+                _ => variables.extend(
+                    shell::commands(rest)
+                        .iter()
+                        .flat_map(|one| assigned(&one.words)),
+                ),
+            },
             _ => {}
         }
     }
@@ -177,8 +221,12 @@ fn of_dockerfile(text: &str) -> Vec<Command> {
     shell::commands(&format!("{entrypoint}{separator}{cmd}"))
 }
 
-/// Removes wrappers such as `poetry run`, and replaces each of the project's scripts with its commands.
-fn expand(tree: &Tree, mut pending: Vec<Command>) -> Vec<Command> {
+/// Removes wrappers such as `poetry run`, and replaces each of the project's scripts with its commands. Collects the variables that they set.
+fn expand(
+    tree: &Tree,
+    mut pending: Vec<Command>,
+    variables: &mut BTreeSet<String>,
+) -> Vec<Command> {
     let (mut commands, mut scripts, mut has_moved) = (Vec::new(), 0, false);
     pending.reverse();
     while let Some(Command {
@@ -190,10 +238,14 @@ fn expand(tree: &Tree, mut pending: Vec<Command>) -> Vec<Command> {
         let mut words = &words[..];
         loop {
             words = match words {
-                ["exec" | "env" | "dumb-init" | "tini" | "--", rest @ ..]
+                [
+                    "exec" | "env" | "export" | "dumb-init" | "tini" | "--",
+                    rest @ ..,
+                ]
                 | ["poetry" | "uv" | "pipenv" | "pdm", "run", rest @ ..] => rest,
                 [variable, rest @ ..] if variable.contains('=') => {
                     needs_shell = true;
+                    variables.extend(assigned(&[variable]));
                     rest
                 }
                 _ => break,

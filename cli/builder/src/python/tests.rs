@@ -28,6 +28,11 @@ fn the_entry_is_the_one_that_the_server_gets() {
     for (file, text, expected) in [
         (
             "Procfile",
+            "web: gunicorn \"shop.web:make('prod', debug=False)\"",
+            "shop/web.py:make('prod', debug=False)",
+        ),
+        (
+            "Procfile",
             "web: gunicorn --name main shop.web",
             "shop/web.py:application",
         ),
@@ -87,7 +92,13 @@ fn one_command_becomes_the_release_command_and_the_others_are_named() {
             "alembic",
         ),
         ("web: uvicorn a:b --root-path=/api", "", "--root-path"),
-        ("web: python main.py", "", ""),
+        ("web: python main.py", "", "__main__"),
+        ("web: export A=1; B=2 gunicorn a", "", r#"["A", "B"]"#),
+        (
+            "FROM a\nENV PIP_X=1 A='b c=d'\nENV B c=d\nCMD gunicorn a",
+            "",
+            r#"["A", "B"]"#,
+        ),
         ("web: sh loop.sh", "", ""),
         (
             "FROM a\nCMD poetry run alembic upgrade head && \\\n poetry run uvicorn a:b",
