@@ -34,6 +34,12 @@ pub(crate) fn check_combinations(
 ) -> Result<(), Invalid> {
     let paths = BTreeSet::from_iter(files.iter().map(|(path, _)| Path::new(".").join(path)));
     keys.require(KEY, paths.len() == files.len(), "names a file twice")?;
+    let labels = BTreeSet::from_iter(files.iter().map(|(_, label)| label));
+    keys.require(
+        KEY,
+        labels.len() == files.len(),
+        "each file needs its own label",
+    )?;
     keys.require(KEY, !is_local, "cannot be combined with `local-data`")?;
     keys.require(
         KEY,
@@ -58,6 +64,7 @@ mod tests {
             ("'data/' = 'default'", "", "one file"),
             ("default = 'db.sqlite3'", "", "a database's label"),
             ("a = 'default', './a' = 'other'", "", "twice"),
+            ("a = 'default', b = 'default'", "", "its own label"),
             ("a = 'default'", "stores.local-data = true", "`local-data`"),
             ("a = 'default'", "sandbox.mode = 'handler'", "process mode"),
         ] {
