@@ -25,6 +25,8 @@ PROGRAMS = [
     "import threading as t, time; t.Thread(target=lambda: print(time.sleep(0.2))).start(); t.Thread(target=time.sleep, args=[99], daemon=True).start()",
     "import threading as t, queue; q = queue.Queue(); t.Thread(target=lambda: print(q.get())).start(); t.Thread(target=q.put, args=[1]).start()",
     "import asyncio as a, threading as t\nasync def f(): l, e = a.get_running_loop(), a.Event(); t.Thread(target=l.call_soon_threadsafe, args=[e.set]).start(); print(await e.wait())\na.run(f())",
+    "import threading as t, time; s = []\ndef f():\n with t.RLock(): s.append(1); time.sleep(1); s.append(2)\nw = [t.Thread(target=f) for _ in 'ab']; [x.start() for x in w]; [x.join() for x in w]; print(s)",
+    "import datetime as d; print([d.datetime(2024, 1, 2, h).strftime('%l:%M%P ü %k %-l %^b %_d %%l 5% %Q %f') for h in (0, 3, 15)])",
     "import mmap, fcntl\nfrom ctypes import Structure\nclass A(Structure): pass\nprint(isinstance(1, mmap.mmap))",
     "import tempfile; from django.core.files import locks; locks.lock(tempfile.TemporaryFile(), locks.LOCK_EX); print('locked')",
     "import concurrent.futures as f, threading; l = threading.local(); p = f.ThreadPoolExecutor(1, '', setattr, (l, 'a', 1)); print(p.submit(lambda: l.a).result(), vars(l))",

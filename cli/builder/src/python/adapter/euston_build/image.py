@@ -34,8 +34,9 @@ def list_project() -> tuple[Listing, list[str]]:
     settings = read_toml(Path("euston.toml"))
     listing = list_files(Path(), settings.get("env-files", []))
     added = settings.get("files", {})
+    replicated = {Path("/0", name) for name in settings.get("stores", {}).get("sqlite-files", {})}
     for path, reason in listing.withheld:
-        if f"/0/{path}" not in added:
+        if f"/0/{path}" not in added and Path("/0", path) not in replicated:
             warn(f'{path} is not in the image, because {reason}. To add it, write "/0/{path}" = "{path}" under [files]')
     return listing, sorted(added)
 

@@ -108,7 +108,7 @@ def test_django_computes_dates_as_its_own_backend_does():
     import django
     from django.conf import settings
     from django.core.management import call_command
-    from django.db.models import DateField, F, Max, Min, TimeField, functions
+    from django.db.models import DateField, F, Max, Min, TextField, TimeField, functions
 
     databases = {"default": {"ENGINE": "euston.django"}, "stock": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
     settings.configure(DATABASES=databases, INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes"], TIME_ZONE="UTC")
@@ -127,6 +127,9 @@ def test_django_computes_dates_as_its_own_backend_does():
         columns += [function("date_joined", tzinfo=zone) for function in (functions.TruncDate, functions.TruncTime, functions.TruncMonth, functions.ExtractHour)]
     age = F("date_joined") - last
     columns += [age, F("date_joined") + datetime.timedelta(microseconds=1), F("date_joined") - datetime.timedelta(days=400.5), F("date_joined") + age]
+    day = functions.TruncDate("date_joined")
+    for span in (datetime.timedelta(days=days) for days in (0, 1, 1.5, -1.5)):
+        columns += [functions.Cast(moved, TextField()) for moved in (day + span, day - span, span + day)]
     results = []
     for alias in databases:
         call_command("migrate", database=alias, verbosity=0)
@@ -135,4 +138,7 @@ def test_django_computes_dates_as_its_own_backend_does():
     assert len(results[0]) == len(moments) and results[0] == results[1]
     spans = [User.objects.using(alias).aggregate(span=Max("date_joined") - Min("date_joined")) for alias in databases]
     assert spans[0] == spans[1]
+    for alias in databases:
+        with pytest.raises(django.db.DatabaseError):
+            User.objects.using(alias).update(last_login=F("date_joined") + datetime.timedelta(days=3_000_000))
     assert sorted(shuffled := list(User.objects.order_by("?").values_list("id"))) != shuffled

@@ -35,8 +35,12 @@ TIME_STARTS = {"hour": "%%H:00:00", "minute": "%%H:%%M:00", "second": "%%H:%%M:%
 WHOLE = "substr({0}, 1, CASE WHEN substr({0}, 3, 1) = ':' THEN 8 ELSE 19 END)"
 FRACTION = "substr({0}, instr({0} || '.', '.'), 7)"
 MICROSECONDS = f"(unixepoch({WHOLE}) * 1000000 + CAST(substr({FRACTION} || '000000', 2, 6) AS INTEGER))"
-# For a duration, or a point in time.
-OPERAND = f"iif(typeof({{0}}) = 'text', {MICROSECONDS}, {{0}})"
+DAY = 86_400_000_000
+# For a point in time, or a duration. A date moves only by whole days.
+OPERAND = f"iif(typeof({{0}}) = 'text', {MICROSECONDS}, iif(is_date, ({{0}} / {DAY} - ({{0}} < {{0}} / {DAY} * {DAY})) * {DAY}, {{0}}))"
+IS_DATE = "(typeof({0}) = 'text' AND length({0}) = 10)"
+# Beyond the years 1 to 9999, this raises "integer overflow".
+IS_IN_RANGE = "abs(-9223372036854775807 - (m NOT BETWEEN -62135596800000000 AND 253402300799999999))"
 REMAINDER = "(m - (m / 1000000 - (m < m / 1000000 * 1000000)) * 1000000)"
 TIMESTAMP = f"datetime((m - {REMAINDER}) / 1000000, 'unixepoch') || iif({REMAINDER}, '.' || substr(1000000 + {REMAINDER}, 2), '')"
 
@@ -82,8 +86,9 @@ class DatabaseOperations(operations.DatabaseOperations):  # type: ignore[misc]
         if connector in "*/":
             return f"({left} {'* 1.0 /' if connector == '/' else '*'} {right})"
         # Each operand must appear once, because its parameters do.
-        total = f"SELECT {OPERAND.format('a')} {connector} {OPERAND.format('b')} AS m, (typeof(a) = 'text') != (typeof(b) = 'text') AS is_time"
-        return f"(SELECT iif(is_time, {TIMESTAMP}, m) FROM ({total} FROM (SELECT {left} AS a, {right} AS b)))"
+        operands = f"SELECT a, b, {IS_DATE.format('a')} OR {IS_DATE.format('b')} AS is_date FROM (SELECT {left} AS a, {right} AS b)"
+        total = f"SELECT {OPERAND.format('a')} {connector} {OPERAND.format('b')} AS m, (typeof(a) = 'text') != (typeof(b) = 'text') AS is_time, is_date"
+        return f"(SELECT iif(is_time, iif({IS_IN_RANGE}, substr({TIMESTAMP}, 1, iif(is_date, 10, 26)), NULL), m) FROM ({total} FROM ({operands})))"
 
     def datetime_extract_sql(self, lookup_type: str, sql: str, params: Any, tzname: str | None = None) -> Sql:
         return self._apply(f"CAST({EXTRACTS[lookup_type.lower()]} AS INTEGER)", sql, params, tzname)

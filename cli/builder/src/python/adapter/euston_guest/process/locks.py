@@ -42,12 +42,14 @@ def check_timeout(blocking: bool, timeout: float) -> None:
 
 
 class Lock:
-    __slots__ = ("__weakref__", "owner")
+    __slots__ = ("__weakref__", "creator", "owner")
     # Its contribution to `Job.held`.
     weight = 1
 
     def __init__(self) -> None:
         self.owner: Job | None = None
+        # A thread's own lock, such as that of its mail connection, is rarely shared, and so delays no other code.
+        self.creator = None if SCHEDULER.job is MAIN else SCHEDULER.job
 
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
         if timeout != -1:
@@ -55,13 +57,15 @@ class Lock:
         if self.owner and not (blocking and timeout and wait_for(lambda: not self.owner, timeout)):
             return False
         self.owner = job = SCHEDULER.job
-        job.held += self.weight
+        if job is not self.creator:
+            job.held += self.weight
         return True
 
     def release(self, *_error: object) -> None:
         if not self.owner:
             raise RuntimeError("release unlocked lock")
-        self.owner.held -= self.weight
+        if self.owner is not self.creator:
+            self.owner.held -= self.weight
         self.owner = None
 
     def locked(self) -> bool:

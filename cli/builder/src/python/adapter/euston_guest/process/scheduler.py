@@ -141,7 +141,8 @@ class Scheduler:
     def postpones(self, job: Job, wait: Wait, now: float) -> bool:
         if now - job.due > POSTPONE_SECONDS_MAX:
             return False
-        is_short = now - wait.since < SHORT_SECONDS
+        # All threads must end within the grace period.
+        is_short = now - wait.since < (STEP_SECONDS if REACTOR.is_stopping else SHORT_SECONDS)
         if any(other.job.held and not other.step for other in self.waits):
             # The waiting code may need this very thread.
             return wait.cause is not Cause.LOCK or (is_short and wait.deadline < math.inf)
@@ -206,6 +207,8 @@ class Scheduler:
         if job.is_daemon and (self.is_exiting or self.interruption or (REACTOR.is_stopping and REACTOR.is_serving)):
             print(f"warning: the process stops before its daemon thread {job.name} has finished", file=sys.stderr)
             raise SystemExit
+        if REACTOR.is_stopping and any(not one.is_daemon and not one.is_timer for one in self.pending):
+            phase.warn("the container stops while threads wait to start. Those that outlast its grace period are lost; limits.grace-period extends that")
 
     def check_threads_beneath(self, job: Job, is_stuck: bool, now: float) -> None:
         ready = next((other.job for other in self.waits if other.job not in (job, MAIN) and other.is_ready()), None)

@@ -20,6 +20,7 @@ from .command_line import UsageError
 from .polling import must_yield
 from .reactor import REACTOR
 from .scheduler import MAIN, SCHEDULER, Cause
+from .time_format import strftime
 
 DEFAULTS = {"HOME": "/tmp", "USER": "nobody"}
 UTC = ("", "UTC", "UTC0", "Etc/UTC", "GMT")
@@ -139,7 +140,7 @@ def patch_time(module: Any) -> None:
             block(seconds)
 
     # A built-in function does not become a method in a class.
-    module.sleep, module.tzset = staticmethod(sleep), tzset
+    module.sleep, module.strftime, module.tzset = staticmethod(sleep), staticmethod(strftime), tzset
     # WASI has no CPU clock. libc uses the elapsed time instead, but counts it from the build.
     module.process_time, module.process_time_ns = module.monotonic, module.monotonic_ns
 
