@@ -72,6 +72,8 @@ async fn store_makes_a_new_and_an_existing_directory_private() {
         .await;
         store.stop().await.unwrap();
         assert_eq!(accessible(&data), "");
+        // A crash can leave this file.
+        fs::write(data.join("LOGS.tmp"), "").unwrap();
         open_up(&data);
     }
 }

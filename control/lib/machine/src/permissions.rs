@@ -28,7 +28,16 @@ pub const OF_CLUSTER: &[&str] = &[
     "tokens",
 ];
 /// The same for `euston store`.
-pub const OF_STORE: &[&str] = &["LOCK", "LOGS", "MEMBER", "RESERVE", "log", "snapshots"];
+pub const OF_STORE: &[&str] = &[
+    "LOCK",
+    "LOGS",
+    "LOGS.tmp",
+    "MEMBER",
+    "MEMBER.tmp",
+    "RESERVE",
+    "log",
+    "snapshots",
+];
 
 const GROUP_AND_OTHERS: u32 = 0o077;
 /// Marks a directory that all users share, such as `/tmp`.
