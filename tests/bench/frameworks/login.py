@@ -53,7 +53,7 @@ def compare(euston: Path, rounds: int, scratch: Path) -> None:
     run([sys.executable, "-m", "venv", "venv"], scratch)
     run([scratch / "venv/bin/pip", "install", "--no-compile", "-r", "requirements.txt"], project)
     ports = [f"--{name}-port={free_port()}" for name in ("peer", "api", "agent")]
-    server: Command = [euston, "server", "--address=127.0.0.1", "--data-dir", data, *ports, "--ingress-http=off", "--ingress-https=off"]
+    server: Command = [euston, "server", "--address=127.0.0.1", "--data-dir", data, *ports, "--ingress-http=off", "--ingress-https=off", "--eviction-hard="]
     gunicorn: Command = [scratch / "venv/bin/gunicorn", "app:app", "--log-level=warning", f"--bind=127.0.0.1:{port}"]
     with started(server, scratch) as pid, started(gunicorn, project) as peer:
         until("the cluster has a kubeconfig", (data / "kubeconfig").exists, 0.1)

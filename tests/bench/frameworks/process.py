@@ -192,7 +192,7 @@ def measure_application(name: str, options: Options, scratch: Path) -> None:
         peer = ["env", "PORT={}", "NODE_ENV=production", "node", entry]
 
     data = scratch / f"{name}.data"
-    role = ["dev"] if options.dev else ["server", "--address=127.0.0.1", f"--peer-port={free_port()}"]
+    role = ["dev"] if options.dev else ["server", "--address=127.0.0.1", f"--peer-port={free_port()}", "--eviction-hard="]
     ports = [f"--api-port={free_port()}", f"--agent-port={free_port()}", "--ingress-http=off", "--ingress-https=off"]
     command: Command = [options.euston, *role, "--data-dir", data, *ports]
     with started(command, scratch) as pid:
