@@ -73,8 +73,13 @@ impl Rollout<'_> {
         let is_accepted = check.is_none_or(|state| state.reason.is_accepted());
         let has_others = others.iter().any(|set| is_active(set));
         let is_alone = !has_others && is_accepted;
+        // A pod that crashes at its start can be ready for a moment.
+        let is_available = self
+            .current
+            .and_then(|set| set.status.as_ref()?.available_replicas)
+            > Some(0);
         let takes_requests = match serves {
-            true => is_accepted || !left.iter().any(|pod| is_serving(pod)),
+            true => is_accepted && is_available || !left.iter().any(|pod| is_serving(pod)),
             false => !has_others && left.is_empty(),
         };
         let has_orphans = left
