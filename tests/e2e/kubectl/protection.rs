@@ -114,7 +114,7 @@ impl Shop {
         let errors = String::from_utf8(finish(child.unwrap(), "the rollback").stderr).unwrap();
         errors
             .lines()
-            .filter(|line| !line.starts_with("Target: "))
+            .filter(|line| !line.starts_with("Target: ") && !line.starts_with("Waiting for "))
             .collect()
     }
 
