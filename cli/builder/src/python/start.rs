@@ -110,7 +110,10 @@ impl Start {
             ""
         };
         for (previous, word) in words.iter().zip(&words[1..]) {
-            let (option, value) = word.split_once('=').unwrap_or((word, word));
+            let (option, value) = word
+                .split_once('=')
+                .filter(|_| word.starts_with('-'))
+                .unwrap_or((word, word));
             if SETTINGS.contains(&option) {
                 self.warnings.push(format!("{file}: the server's option {option} is not taken over; put its command into `args`"));
             } else if value.contains(':') {
