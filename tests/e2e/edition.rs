@@ -14,6 +14,7 @@ use crate::harness::web::get_once;
 fn the_edition_equals_the_keys_that_suit_each_guest() {
     const HTTPS: &str = "gateway.https-only = true";
     const CHECK: &str = "rollout-check = true";
+    const GRACE: &str = "limits.grace-period = '10m'";
     let site = Site::new();
     let (spin, plain) = (site.bank_project(), site.data("plain"));
     let built = euston_builder::adapter::Output::of(&plain).wasm;
@@ -27,14 +28,14 @@ fn the_edition_equals_the_keys_that_suit_each_guest() {
         (
             &plain,
             source("tally.wasm", events),
-            &[HTTPS, CHECK, "protect-event-paths = true"][..],
+            &[HTTPS, CHECK, GRACE, "protect-event-paths = true"][..],
         ),
         (&plain, source("hello.wasm", "rollout-check = false"), &[]),
         (&plain, source("envprint.wasm", ""), &[]),
         (
             &plain,
             source("echo-server.wasm", &format!("port = 3000\n{events}")),
-            &[HTTPS],
+            &[HTTPS, GRACE],
         ),
         (&plain, "static.directory = 'public'".to_owned(), &[CHECK]),
         (

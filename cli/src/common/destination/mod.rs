@@ -8,6 +8,7 @@ use std::io::IsTerminal;
 
 use anyhow::ensure;
 use euston_api::names;
+use euston_project::Edition;
 
 pub(crate) use self::choice::{Access, FirstEdition};
 use self::project::ProjectFile;
@@ -71,6 +72,12 @@ pub(crate) async fn connect(
 ) -> anyhow::Result<(kube::Client, String)> {
     let connection = open(global, access).await?;
     Ok((connection.client, connection.server))
+}
+
+/// The edition of the project that [`open`] would find; the first without one.
+pub(crate) fn edition(access: Access<'_>) -> Edition {
+    let keys = ProjectFile::find(access.path).and_then(|project| project.keys.ok());
+    keys.map(|keys| keys.edition).unwrap_or_default()
 }
 
 /// The namespace that [`open`] would select; `None` if the kubeconfig decides.

@@ -6,8 +6,9 @@ use euston_builder::project::{FILE, file_of};
 use euston_machine::text_file;
 use euston_project::{Edition, Settings};
 
-/// The keys that select a destination.
+/// The keys that apply to every command.
 pub(super) struct Keys {
+    pub(super) edition: Edition,
     pub(super) context: Option<String>,
     pub(super) namespace: Option<String>,
 }
@@ -49,7 +50,11 @@ impl ProjectFile {
                 let (context, namespace) = (base.context, base.namespace);
                 (
                     edition.directs_all_commands(),
-                    Ok(Keys { context, namespace }),
+                    Ok(Keys {
+                        edition,
+                        context,
+                        namespace,
+                    }),
                 )
             }
             Err(error) => (Edition::is_named_in(text), Err(error.to_string())),

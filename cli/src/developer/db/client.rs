@@ -66,6 +66,11 @@ pub(crate) async fn execute(
     })
 }
 
+/// Whether [`execute`] failed because the database does not exist.
+pub(super) fn is_absent(error: &anyhow::Error) -> bool {
+    format!("{error:#}").contains("it does not exist")
+}
+
 /// Replaces the number of the script in a node's message.
 fn with_origin(message: &str, origins: &[String]) -> Option<String> {
     let (number, rest) = message.strip_prefix("script ")?.split_once(", ")?;

@@ -6,12 +6,12 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use euston_data::execute::{Response, Value};
 
-use super::client;
 use super::deletion::{DeleteArgs, UndeleteArgs};
 use super::migrations::{self, MigrationsCommand};
 use super::restore::RestoreArgs;
 use super::session::Session;
 use super::transfer::{ExportArgs, ImportArgs};
+use super::{check, client};
 use crate::common::destination::{self, Access, FirstEdition};
 use crate::common::global::Global;
 use crate::common::output;
@@ -47,7 +47,7 @@ enum DbCommand {
         #[arg(long)]
         create: bool,
     },
-    /// List, apply or mark SQL migrations
+    /// List, apply, mark or squash SQL migrations
     #[command(subcommand)]
     Migrations(MigrationsCommand),
     /// Save a database as a SQLite file, or a blob store as a tar archive, while it stays in use
@@ -95,6 +95,7 @@ fn is_one_select(sql: &str) -> bool {
 /// When the cluster, the database or the file cannot be used.
 pub(crate) async fn run(args: DbArgs, global: &Global) -> anyhow::Result<()> {
     let connection = destination::open(global, args.access()).await?;
+    let edition = destination::edition(args.access());
     let session = Session {
         namespace: connection.namespace().to_owned(),
         context: connection.named_context().map(str::to_owned),
@@ -115,15 +116,21 @@ pub(crate) async fn run(args: DbArgs, global: &Global) -> anyhow::Result<()> {
         DbCommand::Execute { name, sql, create } => {
             let origin = sql.strip_prefix('@').unwrap_or_default().to_owned();
             let (script, name) = ((origin, script(sql)?), session.resolve(&name).await?);
-            let response = client::execute(&session.client, &name, vec![script], create).await;
-            let response =
-                response.with_context(|| format!("cannot execute on the database {name}"))?;
+            let (scripts, context) = (vec![script], || {
+                format!("cannot execute on the database {name}")
+            });
+            check::scripts(&session.client, &name, &scripts, create, edition)
+                .await
+                .with_context(context)?;
+            let response = client::execute(&session.client, &name, scripts, create)
+                .await
+                .with_context(context)?;
             match session.format {
                 Format::Json => output::json(&response),
                 Format::Text => output::text(&rows(&response)),
             }
         }
-        DbCommand::Migrations(command) => migrations::run(&command, &session).await,
+        DbCommand::Migrations(command) => migrations::run(&command, &session, edition).await,
         DbCommand::Export(args) => args.run(&session).await,
         DbCommand::Import(args) => args.run(&session).await,
         DbCommand::Restore(args) => args.run(&session).await,

@@ -37,6 +37,7 @@ pub(super) async fn with_repository(target: &Target, args: &DeployArgs, plan: &P
     }
 }
 
+/// Also returns the warnings that it has printed.
 pub(super) async fn run(
     target: &Target,
     args: &DeployArgs,
@@ -44,20 +45,14 @@ pub(super) async fn run(
     migrated: &mut Migrations,
     warnings: &mut Vec<String>,
     spinner: &ProgressBar,
-) -> anyhow::Result<Applied> {
+) -> anyhow::Result<(Applied, Vec<String>)> {
     let mut validated = Box::pin(validate::run(target, args, plan, warnings)).await?;
     // The tag moves last. Until then the registry protects the image from pruning, which a tag would not do if
     // another deployment of the same name moved it.
     let images = ImageClient::new(target.client.clone());
     let tag = format!("{}:deploy", plan.repository);
     images.push_untagged(&tag, source.package()).await?;
-    migrate::run(
-        (target, args.context()),
-        &plan.data.migrations,
-        migrated,
-        warnings,
-    )
-    .await?;
+    let printed = migrate::run((target, args), &plan.data.migrations, migrated, warnings).await?;
     let job = Box::pin(release_command::run(
         target,
         args,
@@ -72,7 +67,7 @@ pub(super) async fn run(
     }
     let applied = applied?;
     images.push_tag(&tag, source.package()).await?;
-    Ok(applied)
+    Ok((applied, printed))
 }
 
 async fn commit(

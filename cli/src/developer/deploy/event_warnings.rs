@@ -7,8 +7,8 @@ use euston_project::Subscription;
 use serde_json::Value;
 
 use super::json::{number, text};
+use super::limits::REQUEST_TIMEOUT_DEFAULT;
 
-const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(600);
 /// The controller lists in it the filters of releases that were rolled back.
 const WITHHELD: &str = "euston.dev/withheld";
 

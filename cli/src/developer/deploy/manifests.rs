@@ -22,7 +22,7 @@ use super::args::DeployArgs;
 use super::plan::{CONFIG_KEY, Plan};
 use super::variables::Setting;
 use super::workload::Workload;
-use super::{buckets, events, gateway, process_mode};
+use super::{buckets, events, gateway, limits};
 
 const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
 const CONSUMER_GROUP: &str = "euston.dev/consumer-group";
@@ -179,7 +179,7 @@ impl Release<'_> {
         annotate(
             &mut workload,
             REQUESTS_PER_POD,
-            process_mode::requests_per_pod(file),
+            limits::requests_per_pod(file),
         );
         annotate(
             &mut workload,
@@ -258,7 +258,7 @@ fn pod_spec(plan: &Plan, args: &DeployArgs, file: &File) -> Value {
     set_list(&mut container, "volumeMounts", mounts);
     // Few guests call the API server, and a token costs a request and files for each pod.
     let mut spec = json!({"containers": [container], "automountServiceAccountToken": false});
-    if let Some(period) = file.grace_period {
+    if let Some(period) = limits::grace_period(file, plan.workload, plan.is_resident) {
         spec["terminationGracePeriodSeconds"] = json!(period.as_secs());
     }
     set_list(&mut spec, "volumes", volumes);

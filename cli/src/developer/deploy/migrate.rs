@@ -3,60 +3,82 @@
 use anyhow::Context;
 use euston_data::Name;
 
+use super::args::DeployArgs;
 use super::data::{Migrations, Script, Work};
 use super::target::Target;
-use crate::developer::db::client::execute;
-use crate::developer::db::migrations::Ledger;
+use crate::developer::db::migrations::{Ledger, Policy};
+use crate::developer::db::{check, client};
 
-/// Migrates each database, and records its scripts in `done`.
+/// Migrates each database, and records its scripts in `done`. Returns the warnings that it has printed.
+///
+/// The scripts of `--sqlite` run last and as one transaction, unless `done` has the same ones.
 pub(super) async fn run(
-    (target, context): (&Target, Option<&str>),
+    (target, args): (&Target, &DeployArgs),
     wanted: &Migrations,
     done: &mut Migrations,
     warnings: &mut Vec<String>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Vec<String>> {
     done.retain(|database, _| wanted.contains_key(database));
+    let edition = args
+        .project
+        .as_ref()
+        .map(|one| one.file.edition)
+        .unwrap_or_default();
+    let policy = Policy {
+        edition,
+        allowed: &[],
+    };
+    let mut databases = Vec::new();
     for (database, scripts) in wanted {
-        let name = Name::new(&target.namespace, database)?;
-        let before = done.get(database).map_or(&[][..], Vec::as_slice);
-        let migrated = Box::pin(migrate(
-            (&target.client, context),
-            &name,
-            (scripts, before),
-            warnings,
-        ))
-        .await;
-        migrated.with_context(|| {
-            format!("SQL failed on the database {name}, so nothing was deployed")
-        })?;
-        done.insert(database.clone(), scripts.clone());
+        databases.push((Name::new(&target.namespace, database)?, scripts));
     }
-    Ok(())
-}
-
-/// The scripts of `--sqlite` run last and as one transaction, unless the same ones ran `before`.
-async fn migrate(
-    (client, context): (&kube::Client, Option<&str>),
-    name: &Name,
-    (scripts, before): (&[Script], &[Script]),
-    warnings: &mut Vec<String>,
-) -> anyhow::Result<()> {
-    for script in scripts {
-        if let Work::Once(folder) = &script.work {
-            let mut ledger = Ledger::open(client, name, true).await?;
-            ledger.check_baseline(folder)?;
-            ledger.apply(folder, context, warnings).await?;
+    // A refusal for one database must leave the others unchanged too.
+    let mut ledgers = Vec::new();
+    for (name, scripts) in &databases {
+        for script in *scripts {
+            let Work::Once(folder) = &script.work else {
+                continue;
+            };
+            let review = async {
+                let mut ledger = Ledger::open(&target.client, name, args.context(), true).await?;
+                ledger.check_baseline(folder)?;
+                anyhow::Ok((name, ledger.review(folder, policy).await?, ledger))
+            };
+            ledgers.push(Box::pin(review).await.with_context(|| {
+                format!("cannot migrate the database {name}, so nothing was deployed")
+            })?);
         }
     }
-    let repeated = |scripts: &[Script]| {
-        Vec::from_iter(scripts.iter().filter_map(|script| match &script.work {
-            Work::Always { origin, sql } => Some((origin.clone(), sql.clone())),
-            Work::Once(_) => None,
-        }))
-    };
-    let sql = repeated(scripts);
-    if !sql.is_empty() && sql != repeated(before) {
-        execute(client, name, sql, true).await?;
+    let failed =
+        |name: &Name| format!("SQL failed on the database {name}, so nothing was deployed");
+    let mut printed = Vec::new();
+    for (name, reviewed, mut ledger) in ledgers {
+        let applied = Box::pin(ledger.apply(reviewed, warnings)).await;
+        applied.with_context(|| failed(name))?;
+        printed.extend(ledger.printed);
     }
-    Ok(())
+    for (name, scripts) in &databases {
+        let sql = repeated(scripts);
+        if !sql.is_empty()
+            && done
+                .get(name.name())
+                .is_none_or(|before| repeated(before) != sql)
+        {
+            let work = async {
+                printed.extend(check::scripts(&target.client, name, &sql, true, edition).await?);
+                client::execute(&target.client, name, sql, true).await
+            };
+            Box::pin(work).await.with_context(|| failed(name))?;
+        }
+        done.insert(name.name().to_owned(), scripts.to_vec());
+    }
+    Ok(printed)
+}
+
+/// The origin and the SQL of each script of `--sqlite`.
+fn repeated(scripts: &[Script]) -> Vec<(String, String)> {
+    Vec::from_iter(scripts.iter().filter_map(|script| match &script.work {
+        Work::Always { origin, sql } => Some((origin.clone(), sql.clone())),
+        Work::Once(_) => None,
+    }))
 }

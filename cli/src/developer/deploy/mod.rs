@@ -1,7 +1,7 @@
 //! `euston deploy`: from a project or a built guest to a URL. See docs/guides/deploy.md.
 //!
 //! - `settings` completes the flags from `euston.toml`, `build` runs the build, and `artifact` reads its result.
-//!   `edition` adds the defaults that suit the guest.
+//!   `edition` adds the defaults that suit the guest, and `limits` those that follow from other keys.
 //! - `workload`, `plan` and `manifests` decide what to run, and `reset` how an existing workload changes. `events` has its Triggers and PingSources,
 //!   and `gateway` its domains and protections. `exposure` validates the Service and the Ingress that follow from those.
 //! - `rollout` runs `apply` (`validate`, `migrate`, `release_command` and the writes) and `wait`, verifies the addresses with
@@ -24,6 +24,7 @@ mod exposure;
 mod first_scope;
 mod gateway;
 pub(crate) mod json;
+mod limits;
 mod listener;
 mod logs;
 mod manifests;

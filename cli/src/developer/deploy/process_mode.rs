@@ -6,6 +6,7 @@ use euston_builder::project::File;
 use euston_project::{Adapter, Mode};
 
 use super::args::DeployArgs;
+use super::limits::requests_per_pod;
 
 /// `None` unless the guest is the result of an adapter that has modes.
 pub(super) fn of(args: &DeployArgs) -> Option<Mode> {
@@ -39,12 +40,6 @@ pub(super) fn check(args: &DeployArgs, is_resident: bool) -> anyhow::Result<()> 
         "sandbox.workers requires a guest in process mode"
     );
     Ok(())
-}
-
-/// The autoscaler's target. Workers are for blocking applications, which run one request in each.
-pub(super) fn requests_per_pod(file: &File) -> Option<i32> {
-    file.requests_per_pod
-        .or(file.replicas_max.and(file.sandbox.workers).map(i32::from))
 }
 
 /// The settings under which a resident server differs from a single process.

@@ -40,11 +40,18 @@ pub(super) struct Deployed {
     #[serde(skip)]
     may_be_server: bool,
     pub(super) warnings: Vec<String>,
+    /// Those of the warnings that were printed before the SQL ran.
+    #[serde(skip)]
+    printed: Vec<String>,
 }
 
 impl Deployed {
     pub(super) fn print(&self, target: &Target, format: Format) -> anyhow::Result<()> {
-        output::warnings(&self.warnings);
+        let unseen = self
+            .warnings
+            .iter()
+            .filter(|one| !self.printed.contains(one));
+        output::warnings(&Vec::from_iter(unseen.cloned()));
         if format == Format::Json {
             return output::text(&format!("{}\n", serde_json::to_string(self)?));
         }
@@ -103,7 +110,7 @@ pub(super) async fn run(
         spinner.set_message(format!("pushing to {}", target.server));
         let plan = apply::with_repository(target, args, plan).await;
         let plan = &plan.in_namespace(&target.namespace);
-        let mut applied = apply::run(
+        let (mut applied, printed) = apply::run(
             target,
             args,
             (source, plan),
@@ -189,7 +196,8 @@ pub(super) async fn run(
                     .flat_map(|info| &info.imports)
                     .any(|name| name.starts_with("wasi:sockets/")),
             seconds: started.elapsed().as_secs_f64(),
-            warnings: std::mem::take(&mut warnings),
+            warnings: [printed.clone(), std::mem::take(&mut warnings)].concat(),
+            printed,
         })
     };
     let limit = args.timeout()

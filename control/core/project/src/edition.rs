@@ -34,6 +34,11 @@ impl Edition {
         self >= Self::Second
     }
 
+    /// Whether a migration out of order and an unknown column in double quotes are errors, and not warnings.
+    pub fn has_strict_sql(self) -> bool {
+        self >= Self::Second
+    }
+
     /// The default of `sandbox.mode`.
     pub(crate) fn mode(self) -> Mode {
         match self {
@@ -81,6 +86,10 @@ pub struct Defaults {
     pub bucket_scope: Option<BucketScope>,
     /// For a command that the adapter builds, if it has a port.
     pub protocol: Option<Protocol>,
+    /// Whether the grace period is the time that a job may take. For a guest that gets events or messages.
+    pub grace_period_covers_jobs: bool,
+    /// Whether the autoscaler's target is at most `limits.requests-at-once`.
+    pub target_follows_limit: bool,
 }
 
 impl Defaults {
@@ -99,6 +108,8 @@ impl Defaults {
         let is_command = adapter.is_some_and(Adapter::builds_command);
         Ok(Self {
             protocol: (selects("protocol")? && is_command).then_some(Protocol::Http),
+            grace_period_covers_jobs: selects("limits.grace-period")?,
+            target_follows_limit: selects("scaling.requests-per-pod")?,
             rollout_check: selects("rollout-check")?,
             protect_event_paths: selects("protect-event-paths")?,
             https_only: selects("gateway.https-only")?,
@@ -125,10 +136,13 @@ mod tests {
             https_only: true,
             sandbox_requests: Some(10_000),
             bucket_scope: Some(BucketScope::Application),
+            grace_period_covers_jobs: true,
+            target_follows_limit: true,
             ..Defaults::default()
         };
         assert_eq!(defaults("edition = 2"), all);
         let explicit = "edition = 2\nrollout-check = false\nprotect-event-paths = false\n\
+                        limits.grace-period = '9s'\nscaling = { to-zero = '9s', requests-per-pod = 9 }\n\
                         gateway.https-only = false\nsandbox.mode = 'handler'\nsandbox.requests = 1\nstores.bucket-scope = 'namespace'";
         for keys in ["", "edition = 1", explicit] {
             assert_eq!(defaults(keys), Defaults::default(), "{keys}");

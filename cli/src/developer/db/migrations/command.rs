@@ -8,11 +8,13 @@ use clap::{Args, Subcommand};
 use euston_builder::project::{self, Project};
 use euston_data::Name;
 use euston_data::names::{APPLICATION_ANNOTATION, Bindings};
+use euston_project::Edition;
 use serde_json::json;
 
 use super::folder::{Folder, Migration};
 use super::ledger::Ledger;
 use super::plan::{Plan, State};
+use super::review::Policy;
 use crate::common::output::{self, Format, printable};
 use crate::developer::db::session::Session;
 
@@ -21,13 +23,30 @@ pub(crate) enum MigrationsCommand {
     /// Show which migrations are applied, pending or changed
     List(Source),
     /// Apply the pending migrations without a deployment
-    Apply(Source),
+    Apply {
+        #[command(flatten)]
+        source: Source,
+        /// Run this migration although it could repeat a missing one, is out of order, or has strings in double quotes; may be repeated
+        #[arg(long, value_name = "FILE")]
+        allow: Vec<String>,
+    },
     /// Record migrations as applied without running them, or accept a change to an applied file
     Mark {
         #[command(flatten)]
         source: Source,
         #[command(flatten)]
         choice: Choice,
+    },
+    /// Record that a file replaces applied migrations, without running it
+    Squash {
+        #[command(flatten)]
+        source: Source,
+        /// The file that replaces them, by its name or path
+        #[arg(long)]
+        file: String,
+        /// The last migration that it replaces, which the database must have
+        #[arg(long, value_name = "LAST")]
+        through: String,
     },
 }
 
@@ -54,19 +73,22 @@ pub(crate) struct Choice {
     all: bool,
 }
 
+/// The index of the migration with this name or path.
+fn find(all: &[(&Migration, State<'_>)], text: &str) -> anyhow::Result<usize> {
+    let path = text.trim_start_matches("./");
+    let is_named = |file: &Migration| file.name == text || file.path.ends_with(path);
+    match Vec::from_iter((0..all.len()).filter(|at| is_named(all[*at].0)))[..] {
+        [only] => Ok(only),
+        _ => bail!("{text:?} does not name one migration; see `euston db migrations list`"),
+    }
+}
+
 impl Choice {
     fn select<'a>(
         &self,
         all: &[(&'a Migration, State<'a>)],
     ) -> anyhow::Result<Vec<(&'a Migration, State<'a>)>> {
-        let find = |text: &String| {
-            let path = text.trim_start_matches("./");
-            let is_named = |file: &Migration| file.name == *text || file.path.ends_with(path);
-            match Vec::from_iter((0..all.len()).filter(|at| is_named(all[*at].0)))[..] {
-                [only] => Ok(only),
-                _ => bail!("{text:?} does not name one migration; see `euston db migrations list`"),
-            }
-        };
+        let find = |text: &String| find(all, text);
         let single = self
             .file
             .iter()
@@ -131,31 +153,58 @@ impl Source {
 pub(in crate::developer::db) async fn run(
     command: &MigrationsCommand,
     session: &Session,
+    edition: Edition,
 ) -> anyhow::Result<()> {
-    use MigrationsCommand::{Apply, List, Mark};
-    let (List(source) | Apply(source) | Mark { source, .. }) = command;
+    use MigrationsCommand::{Apply, List, Mark, Squash};
+    let (List(source) | Apply { source, .. } | Squash { source, .. } | Mark { source, .. }) =
+        command;
     let (name, folder) = source.resolve(session).await?;
     let mut warnings = folder.warnings.clone();
     let work = async {
-        let mut ledger = Ledger::open(&session.client, &name, matches!(command, Apply(_))).await?;
+        let mut ledger = Ledger::open(
+            &session.client,
+            &name,
+            session.context.as_deref(),
+            matches!(command, Apply { .. }),
+        )
+        .await?;
+        let plan = Plan::new(&folder.migrations, &ledger.records);
         anyhow::Ok(match command {
-            List(_) => list(&Plan::new(&folder.migrations, &ledger.records)),
-            Apply(_) => {
-                let context = session.context.as_deref();
-                let applied = ledger.apply(&folder, context, &mut warnings).await?;
+            List(_) => list(&plan),
+            Apply { allow, .. } => {
+                let name_of =
+                    |text: &String| anyhow::Ok(plan.files[find(&plan.files, text)?].0.name.clone());
+                let allowed = &allow
+                    .iter()
+                    .map(name_of)
+                    .collect::<anyhow::Result<Vec<_>>>()?;
+                let reviewed = ledger.review(&folder, Policy { edition, allowed }).await?;
+                let applied = ledger.apply(reviewed, &mut warnings).await?;
                 (
                     json!({"applied": applied}),
                     format!("{} is up to date\n", name.name()),
                 )
             }
+            Squash { file, through, .. } => {
+                let (file, state) = plan.files[find(&plan.files, file)?];
+                let records = plan.squashed_by((file, state), through)?;
+                let replaced = Vec::from_iter(records.iter().map(|record| (*record, file)));
+                let marked = ledger.mark(&[(file, state)], &replaced).await?;
+                let names = Vec::from_iter(records.iter().map(|record| record.name.clone()));
+                (
+                    json!({"marked": marked, "squashed": names}),
+                    format!(
+                        "Squashed into {} in {}: {}\n",
+                        file.name,
+                        name.name(),
+                        joined(&names)
+                    ),
+                )
+            }
             Mark { choice, .. } => {
-                let plan = Plan::new(&folder.migrations, &ledger.records);
-                let marked = ledger.mark(&choice.select(&plan.files)?).await?;
-                let names = if marked.is_empty() {
-                    "nothing new".to_owned()
-                } else {
-                    marked.join(", ")
-                };
+                let chosen = choice.select(&plan.files)?;
+                let marked = ledger.mark(&chosen, &plan.replaced_by(&chosen)).await?;
+                let names = joined(&marked);
                 (
                     json!({"marked": marked}),
                     format!("Marked as applied to {}: {names}\n", name.name()),
@@ -169,6 +218,13 @@ pub(in crate::developer::db) async fn run(
     match session.format {
         Format::Json => output::json(&json),
         Format::Text => output::text(&text),
+    }
+}
+
+fn joined(names: &[String]) -> String {
+    match names {
+        [] => "nothing new".to_owned(),
+        _ => names.join(", "),
     }
 }
 
@@ -186,7 +242,11 @@ fn list(plan: &Plan<'_>) -> (serde_json::Value, String) {
             .iter()
             .map(|record| (&record.name, "missing", Some(*record))),
     );
-    let shown = all.map(|(name, state, record)| {
+    let squashed = plan
+        .squashed
+        .iter()
+        .map(|record| (&record.name, "squashed", Some(*record)));
+    let shown = all.chain(squashed).map(|(name, state, record)| {
         let time = record.map(|record| record.applied_at.as_str());
         let cells = [name, state, time.unwrap_or_default()].map(printable);
         (

@@ -4,6 +4,8 @@
 //! | --- | --- |
 //! | `command` | `euston db migrations` |
 //! | `ledger` | Applies migrations, and records them in the database |
+//! | `statements` | The SQL for those records. Pure |
+//! | `review` | Decides whether the pending files may run. Pure |
 //! | `plan` | Compares the files with those records. Pure |
 //! | `folder` | Reads the files |
 
@@ -11,7 +13,10 @@ mod command;
 mod folder;
 mod ledger;
 mod plan;
+mod review;
+mod statements;
 
 pub(super) use command::{MigrationsCommand, run};
 pub(crate) use folder::Folder;
 pub(crate) use ledger::Ledger;
+pub(crate) use review::Policy;

@@ -85,8 +85,8 @@ fn is_down(stem: &str, paths: &BTreeSet<String>) -> bool {
             .any(|part| ["down", "undo", "rollback"].contains(&part))
 }
 
-/// Compares numbers by their value.
-fn sort_key(name: &str) -> Vec<(usize, Vec<u8>)> {
+/// Orders the names of migrations. Numbers compare by their value.
+pub fn sort_key(name: &str) -> Vec<(usize, Vec<u8>)> {
     let parts = name
         .as_bytes()
         .chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());

@@ -10,5 +10,5 @@ mod folder;
 mod script;
 mod sql;
 
-pub use folder::{Selection, select};
+pub use folder::{Selection, select, sort_key};
 pub use script::{Hazard, Script, hazards};
