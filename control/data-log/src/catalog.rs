@@ -128,4 +128,14 @@ pub trait Catalog: Send + Sync + 'static {
     /// # Errors
     /// A transient error.
     async fn outdated_nodes(&self) -> Result<Vec<String>, Error>;
+
+    /// Tells a namespace from a later one of its name; `None` if it does not exist.
+    fn namespace_uid(&self, _namespace: &str) -> Option<String> {
+        Some(String::new())
+    }
+
+    /// The bytes of events that the namespace's quota still allows. Called after [`Self::limits`], for every commit.
+    fn event_bytes_left(&self, _namespace: &str) -> u64 {
+        u64::MAX
+    }
 }

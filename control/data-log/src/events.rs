@@ -3,6 +3,7 @@
 //! Every change compares and replaces the [`Writer`] record. That fences a former writer, and lets a change whose outcome is
 //! unknown be repeated without being applied twice.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Seek, SeekFrom};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,15 +11,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use euston_data::Error;
+use futures::FutureExt;
 use prost::Message;
-use raft_store::{Compare, CompareOp, FileOp, KeyRange, Op, RangeRequest, Store, Txn};
+use raft_store::{
+    Compare, CompareOp, EventKind, FileOp, KeyRange, KeyValue, Op, RangeRequest, Revision, Store,
+    Txn, Watcher,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::damage::read_error;
 use crate::decide::Transaction;
 use crate::health::Subject;
 use crate::log::{self, blocking, store_error};
-use crate::records::{self, EVENT_RECORDS, EVENT_WRITER, Writer};
+use crate::records::{self, EVENT_KEYS, EVENT_RECORDS, EVENT_WRITER, OUTBOX, Writer};
 use crate::space;
 
 /// How long a former writer on a running server may take to store the results of its deliveries.
@@ -38,6 +43,26 @@ pub struct EventChanges {
     pub files: Vec<FileOp>,
 }
 
+/// A record beside those of [`EventChanges`], which an earlier dispatcher reads. Names begin with `NAMESPACE/`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SideRecord {
+    /// The events of a database's commit.
+    Outbox(String),
+    /// Idempotency keys.
+    Keys(String),
+}
+
+/// `None` deletes a record.
+pub type SideWrites = BTreeMap<SideRecord, Option<Bytes>>;
+
+/// Returns each record of the outbox once.
+pub struct OutboxReader {
+    store: Store,
+    watcher: Option<Watcher>,
+    /// The records that were created up to this revision have been returned.
+    seen: Revision,
+}
+
 /// The right to write, and the means to read what was written.
 pub struct EventLog {
     files: EventFiles,
@@ -53,11 +78,17 @@ impl EventLog {
     /// Whether any record exists.
     pub(crate) async fn is_used(store: &Store) -> Result<bool, Error> {
         log::barrier(store).await?;
-        let first = RangeRequest {
-            limit: 1,
-            ..RangeRequest::new(KeyRange::prefix(EVENT_RECORDS))
+        let has_any = |prefix| {
+            let first = RangeRequest {
+                limit: 1,
+                ..RangeRequest::new(KeyRange::prefix(prefix))
+            };
+            store
+                .read_local(&first)
+                .map(|found| found.count > 0)
+                .map_err(store_error)
         };
-        Ok(store.read_local(&first).map_err(store_error)?.count > 0)
+        Ok(has_any(EVENT_RECORDS)? || has_any(OUTBOX)? || has_any(EVENT_KEYS)?)
     }
 
     /// Becomes the writer, and if possible the leader of the log.
@@ -102,13 +133,29 @@ impl EventLog {
     /// # Errors
     /// If this server's member has stopped.
     pub fn records(&self) -> Result<Vec<(String, Bytes)>, Error> {
-        let all = RangeRequest::new(KeyRange::prefix(EVENT_RECORDS));
+        self.list(EVENT_RECORDS)
+    }
+
+    /// All records of [`SideRecord::Keys`], by name.
+    #[doc(hidden)]
+    pub fn keys(&self) -> Result<Vec<(String, Bytes)>, Error> {
+        self.list(EVENT_KEYS)
+    }
+
+    fn list(&self, prefix: &'static str) -> Result<Vec<(String, Bytes)>, Error> {
+        let all = RangeRequest::new(KeyRange::prefix(prefix));
         let found = self.files.0.read_local(&all).map_err(store_error)?;
-        let named = found.kvs.into_iter().map(|record| {
-            let name = String::from_utf8_lossy(&record.key[EVENT_RECORDS.len()..]);
-            (name.into_owned(), record.value)
-        });
-        Ok(named.collect())
+        Ok(named(prefix, found.kvs))
+    }
+
+    /// Reads the records of [`SideRecord::Outbox`].
+    #[doc(hidden)]
+    pub fn outbox(&self) -> OutboxReader {
+        OutboxReader {
+            store: self.files.0.clone(),
+            watcher: None,
+            seen: 0,
+        }
     }
 
     /// A handle for reading.
@@ -132,6 +179,16 @@ impl EventLog {
     /// [`Error::Fenced`] if there is another writer, and others after half a minute without success. The changes may have been
     /// applied, and the log must be opened again.
     pub async fn commit(&mut self, changes: EventChanges) -> Result<(), Error> {
+        self.commit_with(changes, SideWrites::new()).await
+    }
+
+    /// As [`Self::commit`]. `writes` count towards the same limits.
+    #[doc(hidden)]
+    pub async fn commit_with(
+        &mut self,
+        changes: EventChanges,
+        writes: SideWrites,
+    ) -> Result<(), Error> {
         let next = Writer {
             sequence: self.writer.sequence + 1,
             ..self.writer
@@ -139,8 +196,16 @@ impl EventLog {
         let (key, value) = (Bytes::from(EVENT_WRITER), next.encode_to_vec());
         let mut txn = self.if_writer();
         txn.success.push(Op::put(key.clone(), value.clone()));
-        for (name, record) in changes.records {
-            let key = Bytes::from(format!("{EVENT_RECORDS}{name}"));
+        let records = changes
+            .records
+            .into_iter()
+            .map(|(name, record)| (EVENT_RECORDS, name, record));
+        let writes = writes.into_iter().map(|(name, record)| match name {
+            SideRecord::Outbox(name) => (OUTBOX, name, record),
+            SideRecord::Keys(name) => (EVENT_KEYS, name, record),
+        });
+        for (prefix, name, record) in records.chain(writes) {
+            let key = Bytes::from(format!("{prefix}{name}"));
             txn.success.push(match record {
                 Some(record) => Op::put(key, record),
                 None => delete(key),
@@ -193,6 +258,54 @@ impl EventLog {
             ..Txn::default()
         }
     }
+}
+
+impl OutboxReader {
+    /// Waits for a change, and returns the new records by name, the oldest first. The first call returns the present ones.
+    ///
+    /// # Errors
+    /// If this server's member has stopped.
+    pub async fn read(&mut self) -> Result<Vec<(String, Bytes)>, Error> {
+        let mut found = match self.follow().await {
+            Some(found) => found,
+            None => self.list()?,
+        };
+        found.retain(|record| record.create_revision > self.seen);
+        found.sort_by_key(|record| record.create_revision);
+        self.seen = found.last().map_or(self.seen, |last| last.create_revision);
+        Ok(named(OUTBOX, found))
+    }
+
+    /// `None` without a watch, or if that has fallen behind the history.
+    async fn follow(&mut self) -> Option<Vec<KeyValue>> {
+        let (watcher, mut found) = (self.watcher.as_mut()?, Vec::new());
+        let mut next = Some(watcher.next().await);
+        while let Some(batch) = next {
+            let batch = batch.ok()?;
+            let puts = batch
+                .events
+                .iter()
+                .filter(|event| event.kind == EventKind::Put);
+            found.extend(puts.map(|event| event.kv.clone()));
+            next = watcher.next().now_or_never();
+        }
+        Some(found)
+    }
+
+    fn list(&mut self) -> Result<Vec<KeyValue>, Error> {
+        let (range, next) = (KeyRange::prefix(OUTBOX), self.store.revision() + 1);
+        self.watcher = Some(self.store.watch(range.clone(), next).map_err(store_error)?);
+        let found = self.store.read_local(&RangeRequest::new(range));
+        Ok(found.map_err(store_error)?.kvs)
+    }
+}
+
+fn named(prefix: &str, records: Vec<KeyValue>) -> Vec<(String, Bytes)> {
+    let named = records.into_iter().map(|record| {
+        let name = String::from_utf8_lossy(&record.key[prefix.len()..]);
+        (name.into_owned(), record.value)
+    });
+    named.collect()
 }
 
 fn delete(key: Bytes) -> Op {

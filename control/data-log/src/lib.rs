@@ -61,5 +61,7 @@ pub use supervisor::{Config, Supervisor};
 /// For this workspace only.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::events::{OutboxReader, SideRecord, SideWrites};
+    pub use crate::service::outbox::Waiting;
     pub use crate::service::time::{LogTime, log_time};
 }

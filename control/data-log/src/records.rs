@@ -13,6 +13,8 @@
 //! full/MEMBER                              empty: this member's disk is nearly full
 //! free/MEMBER                              Space: what this member's disk can still take
 //! clock                                    Clock
+//! p/NAMESPACE/NAME/ID                      the outbox: events of a commit that the dispatcher has not routed yet
+//! e/k/NAMESPACE/ID                         idempotency keys, in a record that the event dispatcher defines
 //! e/writer                                 Writer
 //! e/r/NAME                                 a record of the event dispatcher, which defines it
 //! ```
@@ -34,6 +36,8 @@ pub(crate) const OF_NAMESPACES: [&str; 4] = [DATABASES, "c/", OBJECTS, UPLOADS];
 pub(crate) const GARBAGE: &str = "g/";
 pub(crate) const EVENT_WRITER: &str = "e/writer";
 pub(crate) const EVENT_RECORDS: &str = "e/r/";
+pub(crate) const EVENT_KEYS: &str = "e/k/";
+pub(crate) const OUTBOX: &str = "p/";
 pub(crate) const ID_BYTES: usize = size_of::<u128>();
 
 /// Empty if an earlier release wrote it.
@@ -211,6 +215,13 @@ pub(crate) fn name_of_database(key: &[u8]) -> Option<Name> {
     let text = std::str::from_utf8(key).ok()?.strip_prefix(DATABASES)?;
     let (namespace, name) = text.split_once('/')?;
     Name::new(namespace, name).ok()
+}
+
+pub(crate) fn namespace_in_outbox(key: &[u8]) -> Option<&str> {
+    str::from_utf8(key.strip_prefix(OUTBOX.as_bytes())?)
+        .ok()?
+        .split('/')
+        .next()
 }
 
 /// `NAMESPACE/NAME` in the key of an upload.

@@ -4,6 +4,7 @@ mod blob_transfer;
 mod deleted;
 mod files;
 mod history;
+pub(crate) mod outbox;
 mod ownership;
 mod report;
 mod servers;
@@ -107,7 +108,11 @@ struct NodeLog(Service, String);
 #[async_trait]
 impl DataLog for NodeLog {
     async fn call(&self, name: &Name, call: Call) -> Result<Reply, Error> {
-        let result = self.0.call(&self.1, name, call).await;
+        let is_owner = matches!(call, Call::Acquire(_) | Call::Commit(_) | Call::Confirm(_));
+        let mut result = self.0.call(&self.1, name, call).await;
+        if is_owner && let Ok(reply) = &mut result {
+            reply.info = self.0.event_room(name);
+        }
         self.0.0.metrics.count(&result);
         result
     }
@@ -308,7 +313,7 @@ impl Service {
         match &call {
             Call::Acquire(call) => self.acquire(node, name, call).await,
             Call::Read(call) => transfer::read_database(&self.store().await?, name, call).await,
-            Call::Commit(call) => self.commit(name, call).await,
+            Call::Commit(call) => self.commit(name, call.clone()).await,
             Call::Confirm(call) => {
                 let store = self.store().await?;
                 let capacity = self.capacity(&store, name).await?;
@@ -384,7 +389,8 @@ impl Service {
         .await
     }
 
-    async fn commit(&self, name: &Name, call: &calls::Commit) -> Result<Reply, Error> {
+    async fn commit(&self, name: &Name, mut call: calls::Commit) -> Result<Reply, Error> {
+        let (events, call) = (self.take_events(name, &mut call).await?, &call);
         sqlite::check_commit(call)?;
         let store = self.store().await?;
         log::yield_to_waiting(&store, name).await;
@@ -398,7 +404,9 @@ impl Service {
             self.0.recent.take(name),
         );
         let commit = |tx: &mut Transaction, recorder: &mut Recorder| {
-            sqlite::commit(tx, name, call, journal_size, &capacity, recorder)
+            decide::outbox::with_commit(tx, (name, call), events.as_ref(), |tx| {
+                sqlite::commit(tx, name, call, journal_size, &capacity, recorder)
+            })
         };
         let reply = loop {
             let change = self.change(&store, retention).await?;

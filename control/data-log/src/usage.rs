@@ -23,11 +23,25 @@ pub(crate) struct Usage {
     bytes: HashMap<Box<[u8]>, u64>,
     /// By namespace, what quotas do not count: records, files, and the content of replaced objects.
     records: HashMap<Box<[u8]>, Space>,
+    /// By namespace, the memory of the outbox.
+    outbox: HashMap<String, u64>,
 }
 
 impl Usage {
     /// The bytes of the other databases in a database's namespace, in the state that this member has.
     pub(crate) fn of_others(&mut self, store: &Store, name: &Name) -> Result<u64, Error> {
+        self.update(store)?;
+        let of = |key: &str| self.bytes.get(key.as_bytes()).copied().unwrap_or(0);
+        Ok(of(name.namespace()).saturating_sub(of(&name.to_string())))
+    }
+
+    /// The bytes of the outbox of a database's namespace.
+    pub(crate) fn of_outbox(&mut self, store: &Store, name: &Name) -> Result<u64, Error> {
+        self.update(store)?;
+        Ok(self.outbox.get(name.namespace()).copied().unwrap_or(0))
+    }
+
+    fn update(&mut self, store: &Store) -> Result<(), Error> {
         let group = store.status().cluster_id;
         let known = self.position.take().filter(|(known, _)| *known == group);
         let revision = match known.and_then(|(_, revision)| self.follow(store, revision)) {
@@ -35,8 +49,7 @@ impl Usage {
             None => self.count(store)?,
         };
         self.position = Some((group, revision));
-        let of = |key: &str| self.bytes.get(key.as_bytes()).copied().unwrap_or(0);
-        Ok(of(name.namespace()).saturating_sub(of(&name.to_string())))
+        Ok(())
     }
 
     /// What a database's namespace has, as of the last [`Self::of_others`].
@@ -66,8 +79,12 @@ impl Usage {
     fn count(&mut self, store: &Store) -> Result<Revision, Error> {
         self.bytes.clear();
         self.records.clear();
+        self.outbox.clear();
         let revision = store.revision();
-        for prefix in records::OF_NAMESPACES.into_iter().chain([records::GARBAGE]) {
+        for prefix in records::OF_NAMESPACES
+            .into_iter()
+            .chain([records::GARBAGE, records::OUTBOX])
+        {
             let request = RangeRequest {
                 at_revision: Some(revision),
                 ..RangeRequest::new(KeyRange::prefix(prefix))
@@ -103,6 +120,11 @@ impl Usage {
     fn change(&mut self, record: &KeyValue, apply: fn(u64, u64) -> u64) -> Result<(), Error> {
         if let Some(namespace) = records::namespace_of(&record.key) {
             self.change_records(namespace, record, 0, apply);
+        } else if let Some(namespace) = records::namespace_in_outbox(&record.key) {
+            let size = (record.key.len() + record.value.len()) as u64 + RECORD_OVERHEAD_BYTES;
+            let bytes = apply(self.outbox.remove(namespace).unwrap_or(0), size);
+            self.outbox
+                .extend((bytes > 0).then(|| (namespace.to_owned(), bytes)));
         } else if record.key.starts_with(records::GARBAGE.as_bytes()) {
             let garbage: records::Garbage = records::decode(record.value.clone())?;
             self.change_records(garbage.namespace.as_bytes(), record, garbage.size, apply);

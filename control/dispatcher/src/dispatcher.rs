@@ -13,7 +13,7 @@ use euston_events::config::{
 use euston_events::link::{
     self, DispatcherFrame, DispatcherMessage, NodeFrame, NodeMessage, Outbox, Published, ToNode,
 };
-use euston_events::{DELAY_ATTRIBUTE, Event, Refusal, RefusalKind};
+use euston_events::{DELAY_ATTRIBUTE, Event, Refusal, RefusalKind, idempotency};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, broadcast, oneshot};
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::engine::{self, Config, Disposal, Engine, Output, Producer, ReadId, Settings};
 use crate::policy::millis;
-use crate::records::{DELAYS_SINCE_FEATURE_LEVEL, Entry, Part};
+use crate::records::{DELAYS_SINCE_FEATURE_LEVEL, Entry, KEYS_SINCE_FEATURE_LEVEL, Part};
 use crate::subjects::Subjects;
 
 /// How long a request waits for the dispatcher to load, and then for its commit.
@@ -168,6 +168,14 @@ pub fn check_delay(data: &Service, event: &Event) -> Result<(), Refusal> {
     }
 }
 
+/// As [`check_delay`], for an event with an idempotency key.
+pub fn check_keys(data: &Service) -> Result<(), Refusal> {
+    match data.servers_have_level(KEYS_SINCE_FEATURE_LEVEL) {
+        Some(false) => Err(idempotency::unsupported()),
+        _ => Ok(()),
+    }
+}
+
 fn if_no_broker(broker: &Name) -> impl Fn(&Settings) -> Option<Refusal> {
     move |settings| (!settings.brokers.contains_key(broker)).then(|| engine::no_broker(broker))
 }
@@ -235,8 +243,9 @@ impl Shared {
                     None => Producer::Pod(link, &publish.from_namespace),
                 };
                 let waiter = Waiter::Node(outbox.clone(), publish.id);
+                let key = message.idempotency_key.as_deref();
                 match engine {
-                    Some(engine) => engine.publish(from, &broker, publish.event, waiter),
+                    Some(engine) => engine.publish_once(from, &broker, publish.event, key, waiter),
                     None => waiter.respond(Err(state.refusal(if_no_broker(&broker)))),
                 }
             }
@@ -298,7 +307,7 @@ impl Dispatcher {
         replaced: &Notify,
     ) -> io::Result<()> {
         let (outbox, mut greeting) = (Arc::new(Outbox::default()), DispatcherMessage::default());
-        greeting.reads_delays = true;
+        (greeting.reads_delays, greeting.reads_keys) = (true, true);
         outbox.send(&greeting);
         let link = self.0.update(|state| {
             state.last_link += 1;
@@ -370,8 +379,18 @@ impl Dispatcher {
     /// # Errors
     /// A refusal, as for all methods below.
     pub async fn publish(&self, broker: &Name, event: Event) -> Result<(), Refusal> {
+        self.publish_once(broker, event, None).await
+    }
+
+    /// As [`Self::publish`], but stores nothing if the Broker has recently accepted this idempotency key from the event's source.
+    pub async fn publish_once(
+        &self,
+        broker: &Name,
+        event: Event,
+        key: Option<&str>,
+    ) -> Result<(), Refusal> {
         let publish = |engine: &mut Engine<Waiter>, waiter| {
-            engine.publish(Producer::User, broker, event, waiter);
+            engine.publish_once(Producer::User, broker, event, key, waiter);
         };
         let published = self.request(if_no_broker(broker), REQUEST_TIMEOUT, publish);
         published.await.map(drop)

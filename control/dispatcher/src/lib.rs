@@ -24,5 +24,7 @@ mod records;
 mod run;
 mod subjects;
 
+#[doc(hidden)]
+pub use dispatcher::check_keys;
 pub use dispatcher::{Dispatcher, Placement, check_delay};
 pub use metrics::Metrics;

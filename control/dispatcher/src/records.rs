@@ -15,6 +15,8 @@ use prost::Message;
 pub(crate) const SEGMENT_BYTES: u64 = 1 << 20;
 /// An earlier server would drop [`SubscriptionRecord::delays`].
 pub(crate) const DELAYS_SINCE_FEATURE_LEVEL: u32 = 7;
+/// An earlier leader would ignore idempotency keys.
+pub(crate) const KEYS_SINCE_FEATURE_LEVEL: u32 = 8;
 const LENGTH_BYTES: usize = size_of::<u32>();
 
 #[derive(Clone, PartialEq, Message)]
@@ -177,6 +179,17 @@ pub(crate) struct Lineage {
     /// The replies up to this one.
     #[prost(uint32, tag = "2")]
     pub(crate) count: u32,
+}
+
+/// Some idempotency keys of one namespace. It is named `NAMESPACE/ID`.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct KeysRecord {
+    /// When the first was stored.
+    #[prost(uint64, tag = "1")]
+    pub(crate) opened_at: u64,
+    /// The first 16 bytes of the SHA-256 of each `NAMESPACE/BROKER`, source and key, joined by NUL.
+    #[prost(bytes = "vec", tag = "2")]
+    pub(crate) digests: Vec<u8>,
 }
 
 /// The part of an [`Envelope`] that is cheap to decode.

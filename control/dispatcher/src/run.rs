@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use euston_data::Error;
-use euston_data_log::internal::{LogTime, log_time};
+use euston_data_log::internal::{LogTime, OutboxReader, log_time};
 use euston_data_log::{EventFiles, EventLog, Service};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -26,6 +26,8 @@ const STOP_WAIT: Duration = Duration::from_millis(2500);
 const FINISH_POLL: Duration = Duration::from_millis(20);
 /// Reads of files at a time; further ones wait.
 const READS_MAX: usize = 8;
+/// Between reads of the outbox, so that its events share commits, which compete with those of databases.
+const OUTBOX_PAUSE: Duration = Duration::from_millis(20);
 const SPACE_INTERVAL: u64 = 1000;
 /// Between checks of the data log, whose failure an idle engine would not notice.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
@@ -148,6 +150,7 @@ fn install(shared: &Shared, log: &EventLog, time: LogTime) -> Result<(), Error> 
         let invalid =
             |error| Error::Invalid(format!("the record of a backlog is invalid: {error}"));
         let mut engine = engine.map_err(invalid)?;
+        engine.load_keys(log.keys()?).map_err(invalid)?;
         engine.set_date(date());
         for (link, (node, _)) in &state.links {
             engine.add_link(*link, node);
@@ -178,11 +181,34 @@ fn unload(state: &mut State) {
 /// Returns when a stopping engine has settled.
 async fn serve(shared: &Arc<Shared>, log: &mut EventLog) -> Result<(), Error> {
     let (files, commit_due) = (log.files(), tokio::sync::Notify::new());
+    let outbox = log.outbox();
     tokio::select! {
         biased;
         ended = commit_when_due(shared, log, &commit_due) => ended,
         never = read_and_tick(shared, files, &commit_due) => match never {},
+        Err(error) = Box::pin(route_outbox(shared, outbox)) => Err(error),
         never = Box::pin(check_storage(shared)) => match never {},
+    }
+}
+
+async fn route_outbox(shared: &Shared, mut outbox: OutboxReader) -> Result<Infallible, Error> {
+    let (uid_of, mut due) = (
+        |namespace: &str| shared.data.namespace_uid(namespace),
+        None::<u64>,
+    );
+    loop {
+        let wait = due.map_or(SLEEP_MAX, |due| due.saturating_sub(shared.now()));
+        let new = timeout(Duration::from_millis(wait), outbox.read()).await;
+        let new = new.unwrap_or(Ok(Vec::new()))?;
+        let has_new = !new.is_empty();
+        due = with_engine(shared, |engine| engine.route_outbox(new, &uid_of))
+            .unwrap_or(Ok(None))
+            .map_err(|error| {
+                Error::Invalid(format!("a record of the outbox is invalid: {error}"))
+            })?;
+        if has_new {
+            sleep(OUTBOX_PAUSE).await;
+        }
     }
 }
 
@@ -247,9 +273,9 @@ async fn commit_when_due(
         });
         match next.flatten() {
             None => return Ok(()),
-            Some((Some(changes), _)) => {
-                if !changes.records.is_empty() {
-                    log.commit(changes).await?;
+            Some((Some((changes, writes)), _)) => {
+                if !changes.records.is_empty() || !writes.is_empty() {
+                    log.commit_with(changes, writes).await?;
                 }
                 with_engine(shared, Engine::end_commit);
             }

@@ -28,6 +28,7 @@ pub(crate) struct Local {
     pub(crate) disk: Option<Disk>,
     pub(crate) certificates_expire: Option<Timestamp>,
     pub(crate) webhooks: Vec<Webhook>,
+    pub(crate) waiting_events: Vec<WaitingEvents>,
     /// Those that its next start needs.
     pub(crate) missing_files: Vec<String>,
     /// Directories in which it cannot create a file.
@@ -99,6 +100,15 @@ impl Images {
     pub(crate) fn lacks(&self, digest: &String) -> bool {
         self.digests.binary_search(digest).is_ok()
     }
+}
+
+/// Events of SQL transactions that have not reached their Broker.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct WaitingEvents {
+    pub(crate) broker: Subject,
+    pub(crate) count: u64,
+    /// The age of the oldest.
+    pub(crate) seconds: u64,
 }
 
 /// An admission webhook that a server cannot call.

@@ -1,5 +1,6 @@
 //! Collects this server's own facts.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,12 +14,16 @@ use jiff::Timestamp;
 use raft_store::{Alarm, DiskSpace, Store};
 use tokio::time::timeout;
 
-use crate::facts::{Backups, Clock, Damage, Disk, Images, Local, Member, View, Webhook};
+use crate::facts::{
+    Backups, Clock, Damage, Disk, Images, Local, Member, View, WaitingEvents, Webhook,
+};
 use crate::report::Subject;
 
 /// The missing blobs, and the damaged databases, that a report names. It must stay under 1 MiB.
 const LISTED_MAX: usize = 1000;
 const WEBHOOKS_MAX: usize = 50;
+/// The Brokers with waiting events that a report names, in all and of one namespace.
+const BROKERS_MAX: (usize, usize) = (500, 10);
 const ERROR_CHARS_MAX: usize = 500;
 /// A running server has these in memory, so nothing fails until it restarts.
 const NEEDED_FILES: [&str; 2] = ["pki/ca.crt", "pki/ca.key"];
@@ -96,6 +101,7 @@ impl Sources {
             missing_files: missing_files.unwrap_or_default(),
             read_only: read_only.unwrap_or_default(),
             webhooks: self.webhooks(),
+            waiting_events: self.waiting_events(),
             certificates_expire: self.certificates_expire(),
             backups: self
                 .backups
@@ -174,6 +180,20 @@ impl Sources {
             is_lost: damage.is_lost,
         });
         (Some(view), damage.collect())
+    }
+
+    fn waiting_events(&self) -> Vec<WaitingEvents> {
+        let (all, mut listed) = (self.data.waiting_events(), HashMap::<_, usize>::new());
+        let named = all.iter().filter_map(|((namespace, broker), waiting)| {
+            let count = listed.entry(namespace).or_default();
+            *count += 1;
+            (*count <= BROKERS_MAX.1).then(|| WaitingEvents {
+                broker: Subject::new(namespace, "Broker", broker),
+                count: waiting.events,
+                seconds: waiting.seconds,
+            })
+        });
+        named.take(BROKERS_MAX.0).collect()
     }
 
     async fn disk(&self) -> Option<Disk> {

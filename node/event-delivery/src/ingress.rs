@@ -5,7 +5,7 @@ use crate::links::{Links, Origin};
 use crate::node::Node;
 use async_trait::async_trait;
 use euston_events::link::Publish;
-use euston_events::{EVENT_BYTES_MAX, Event, Refusal, RefusalKind};
+use euston_events::{EVENT_BYTES_MAX, Event, Refusal, RefusalKind, idempotency};
 use euston_interfaces::policy::Capabilities;
 use euston_network::{Body, BrokerIngress, empty, full, plain};
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
@@ -47,6 +47,11 @@ impl BrokerIngress for Ingress {
         response.headers_mut().insert(header::ALLOW, allowed);
         response
     }
+
+    fn allows(&self, namespace: &str) -> bool {
+        let denied = self.node.denied(namespace);
+        denied.is_some_and(|denied| !denied.contains(Capabilities::EVENTS))
+    }
 }
 
 impl Ingress {
@@ -56,8 +61,7 @@ impl Ingress {
         (namespace, broker): (&str, &str),
         request: Request<Body>,
     ) -> Result<(), Refusal> {
-        let denied = self.node.denied(from_namespace);
-        if denied.is_none_or(|denied| denied.contains(Capabilities::EVENTS)) {
+        if !self.allows(from_namespace) {
             return Err(RefusalKind::Forbidden.because(format!(
                 "the capability policy of namespace {from_namespace:?} does not allow events"
             )));
@@ -80,6 +84,7 @@ impl Ingress {
             );
             return Err(RefusalKind::TooLarge.because(why));
         }
+        let key = idempotency::key(&head.headers)?;
         let publish = Publish {
             from_namespace: from_namespace.to_owned(),
             namespace: namespace.to_owned(),
@@ -88,7 +93,7 @@ impl Ingress {
             ..Publish::default()
         };
         self.links
-            .publish(publish, head.extensions.remove::<Origin>())
+            .publish(publish, key, head.extensions.remove::<Origin>())
             .await
     }
 }

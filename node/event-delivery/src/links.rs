@@ -1,8 +1,8 @@
 //! The open links, and the publishes that wait on them.
 
 use ahash::AHashMap;
-use euston_events::link::{FromNode, NodeFrame, Outbox, Publish, Published};
-use euston_events::{DELAY_ATTRIBUTE, Refusal, RefusalKind, messaging};
+use euston_events::link::{FromNode, NodeFrame, NodeMessage, Outbox, Publish, Published};
+use euston_events::{DELAY_ATTRIBUTE, Refusal, RefusalKind, idempotency, messaging};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
@@ -45,6 +45,7 @@ pub(crate) struct Link {
     pub(crate) outbox: Outbox,
     /// See [`euston_events::link::DispatcherMessage::reads_delays`].
     pub(crate) reads_delays: AtomicBool,
+    pub(crate) reads_keys: AtomicBool,
     /// The publishes that have no response yet.
     pending: Mutex<AHashMap<u64, oneshot::Sender<Option<Refusal>>>>,
 }
@@ -128,18 +129,20 @@ impl Links {
     pub(crate) async fn publish(
         &self,
         publish: Publish,
+        key: Option<String>,
         origin: Option<Origin>,
     ) -> Result<(), Refusal> {
         let id = self.0.next_id.fetch_add(1, Relaxed);
         let delivery = origin.as_ref().map(|origin| origin.delivery);
         let namespace = publish.from_namespace.clone();
         let is_delayed = publish.event.get(DELAY_ATTRIBUTE).is_some();
-        let frame = NodeFrame::Publish(Publish {
+        let (has_key, mut frame) = (key.is_some(), NodeMessage::default());
+        frame.idempotency_key = key;
+        frame.frame = Some(NodeFrame::Publish(Publish {
             id,
             delivery,
             ..publish
-        })
-        .into();
+        }));
         let mut last = None;
         let attempts = async {
             let mut backoff = euston_retry::Backoff::exact(PAUSE_MIN, PAUSE_MAX);
@@ -154,6 +157,9 @@ impl Links {
                 let result = match is_delayed && !link.reads_delays.load(Relaxed) {
                     true => Err(RefusalKind::Unavailable
                         .because("events cannot be delayed until the leader is upgraded")),
+                    false if has_key && !link.reads_keys.load(Relaxed) => {
+                        Err(idempotency::unsupported())
+                    }
                     false => link.publish(id, &namespace, &frame).await,
                 };
                 match result {
@@ -181,7 +187,7 @@ impl Links {
 }
 
 impl Link {
-    async fn publish(&self, id: u64, namespace: &str, frame: &FromNode) -> Result<(), Refusal> {
+    async fn publish(&self, id: u64, namespace: &str, frame: &NodeMessage) -> Result<(), Refusal> {
         struct Pending<'a>(&'a Link, u64);
 
         impl Drop for Pending<'_> {

@@ -90,7 +90,10 @@ impl Events {
                     messaging.receive(frame);
                 }
             }
-            None => _ = link.reads_delays.fetch_or(message.reads_delays, Relaxed),
+            None => {
+                link.reads_delays.fetch_or(message.reads_delays, Relaxed);
+                link.reads_keys.fetch_or(message.reads_keys, Relaxed);
+            }
         };
         let mut exchange = pin!(link::exchange(wire, &link.outbox, receive));
         let stopped = async {

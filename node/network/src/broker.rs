@@ -32,6 +32,11 @@ pub trait BrokerIngress: Send + Sync {
         broker: (&str, &str),
         request: Request<Body>,
     ) -> Response<Body>;
+
+    /// Whether a namespace has the capability to publish.
+    fn allows(&self, _namespace: &str) -> bool {
+        false
+    }
 }
 
 /// The Trigger or PingSource for which an event is delivered.
@@ -91,6 +96,29 @@ impl Brokers {
         let identity = PodIdentity::of_parts((namespace, &pod), ip, &labels, Vec::new());
         let workload = Workload::new(namespace, "Broker", name);
         Some(Peer::Pod(Arc::new(identity.with_workload(workload))))
+    }
+
+    /// See [`crate::PodNet::allowed_brokers`].
+    pub(crate) fn allowed(&self, from: &Peer) -> Result<(bool, Vec<String>), &'static str> {
+        let (Some(ingress), Peer::Pod(producer)) = (self.ingress.get(), from) else {
+            return Err("only pods can publish events");
+        };
+        let namespace = &producer.namespace;
+        if !ingress.allows(namespace) {
+            return Err("the namespace's capability policy does not allow events");
+        }
+        let flow = |name: &str| {
+            Some(Flow {
+                from: from.clone(),
+                to: self.at(&format!("/{namespace}/{name}"))?,
+                port: PORT,
+                protocol: Protocol::Tcp,
+            })
+        };
+        Ok(self
+            .delivery
+            .policies
+            .allows_by_label(namespace, "eventing.knative.dev/broker", flow))
     }
 
     /// Passes on a request from a pod of this node or from a delivery.

@@ -1,12 +1,15 @@
 //! An application's connection. Its calls go to the current owner, and are repeated on the next one if they had no effect.
 
+use crate::events::{CurrentAccess, Producer};
 use crate::owner::{LocalSession, Origin};
 use crate::remote::client::{Link, LinkError, Links, RemoteSession};
 use crate::remote::messages::Call;
 use crate::routes::{Route, Routes};
 use euston_data::Name;
 use euston_data::log::Owner;
-use euston_databases::sqlite::replica::{End, Failure, Response, State, Work};
+use euston_databases::sqlite::replica::{
+    End, Failure, Response, State, Work, explain_missing_table,
+};
 use euston_databases::sqlite::{Counters, Rows, ServiceConnection, Value};
 use euston_databases::{Error, Limits};
 use futures::future::BoxFuture;
@@ -32,6 +35,7 @@ pub(crate) struct Connection {
     links: Arc<Links>,
     name: Name,
     limits: Arc<dyn Limits>,
+    producer: Arc<Producer>,
     /// Held during a call.
     current: tokio::sync::Mutex<Current>,
     counters: parking_lot::Mutex<Counters>,
@@ -63,8 +67,11 @@ impl Connection {
         links: Arc<Links>,
         name: Name,
         limits: Arc<dyn Limits>,
+        access: CurrentAccess,
     ) -> Self {
+        let database = name.clone();
         Self {
+            producer: Arc::new(Producer { database, access }),
             routes,
             links,
             name,
@@ -95,7 +102,10 @@ impl Connection {
                 Ok(response) => {
                     *self.counters.lock() = response.state.counters;
                     (current.state, current.session) = (response.state, response.session);
-                    return response.result;
+                    let why = "transactions cannot publish until the node that owns the database is upgraded";
+                    return response
+                        .result
+                        .map_err(|error| explain_missing_table(error, why));
                 }
                 Err(Failure::Repeat) => {}
                 Err(Failure::Failed(_))
@@ -154,7 +164,8 @@ impl Connection {
                 }
             },
         };
-        let response = owned.call(Origin::Local, work, state, pinned, &self.limits);
+        let caller = (Origin::Local, self.producer.clone());
+        let response = owned.call(caller, work, state, pinned, &self.limits);
         Ok(response.await?.map_session(Session::Local))
     }
 
@@ -185,6 +196,7 @@ impl Connection {
             sleep(pause).await;
         }
         let (mut call, is_continued) = (Call::new(work, state), session.is_some());
+        call.access = Some((self.producer.access)());
         if !is_continued {
             self.name.namespace().clone_into(&mut call.namespace);
             self.name.name().clone_into(&mut call.name);

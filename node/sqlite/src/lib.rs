@@ -9,12 +9,13 @@
 //! | `connection`, `serve` | An application's connection, which follows the owner; calls from other nodes |
 //! | `routes` | Where each database is; taking and releasing ownership |
 //! | `owner`, `remote` | Downloading, sending commits, the read lease and demand; links between nodes |
-//! | `retry` | Calls to the servers |
+//! | `retry`, `events` | Calls to the servers; the events of transactions, and the right to publish them |
 //! | `budget`, `config`, `metrics` | Limits of calls without a local pod; settings; counters |
 
 mod budget;
 mod config;
 mod connection;
+mod events;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 mod manager;
@@ -27,4 +28,6 @@ mod serve;
 
 pub use config::{Config, Dialer, LINK_PATH, LINK_PROTOCOL, Wire};
 pub use euston_databases::Error;
+#[doc(hidden)]
+pub use events::{BrokerAccess, CurrentAccess};
 pub use manager::Manager;

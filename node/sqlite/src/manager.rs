@@ -3,6 +3,7 @@
 use crate::budget::Budget;
 use crate::config::{Config, Wire};
 use crate::connection::Connection;
+use crate::events::{BrokerAccess, CurrentAccess};
 use crate::metrics::Metrics;
 use crate::owner::on_disk;
 use crate::remote::client::Links;
@@ -22,6 +23,7 @@ use tokio_util::sync::DropGuard;
 
 /// Copies of an earlier process that are not used within this time are removed. An open copy is released no later.
 const CLOSED_COPY_LIFETIME: Duration = Duration::from_secs(600);
+const NO_EVENTS: &str = "the connection has no access to Brokers";
 
 /// The replicated SQLite databases of one node. Clones share them.
 #[derive(Clone)]
@@ -85,7 +87,18 @@ impl Manager {
 
     /// A connection for a pod. The database is opened, and created if needed, by the first call.
     pub fn connect(&self, name: Name, limits: Arc<dyn Limits>) -> Box<dyn ServiceConnection> {
-        Box::new(self.connection(name, limits))
+        self.connect_with(name, limits, Arc::new(|| BrokerAccess::denied(NO_EVENTS)))
+    }
+
+    /// As [`Self::connect`], for a pod that may publish events.
+    #[doc(hidden)]
+    pub fn connect_with(
+        &self,
+        name: Name,
+        limits: Arc<dyn Limits>,
+        access: CurrentAccess,
+    ) -> Box<dyn ServiceConnection> {
+        Box::new(self.connection(name, limits, access))
     }
 
     /// Runs scripts as one transaction.
@@ -97,8 +110,19 @@ impl Manager {
         name: Name,
         request: execute::Request,
     ) -> BoxFuture<'static, Result<execute::Response, Error>> {
+        self.execute_with(name, request, BrokerAccess::denied(NO_EVENTS))
+    }
+
+    /// As [`Self::execute`], for a user that may publish events.
+    #[doc(hidden)]
+    pub fn execute_with(
+        &self,
+        name: Name,
+        request: execute::Request,
+        access: BrokerAccess,
+    ) -> BoxFuture<'static, Result<execute::Response, Error>> {
         let budget = Budget::new(&self.server.memory, &name);
-        let connection = self.connection(name, budget);
+        let connection = self.connection(name, budget, Arc::new(move || access.clone()));
         Box::pin(async move {
             let result = connection.run(Work::Scripts(request.scripts)).await?;
             let row = |row: Vec<Value>| row.into_iter().map(to_json).collect();
@@ -125,8 +149,14 @@ impl Manager {
         self.routes.metrics.collect()
     }
 
-    fn connection(&self, name: Name, limits: Arc<dyn Limits>) -> Connection {
-        Connection::new(self.routes.clone(), self.links.clone(), name, limits)
+    fn connection(&self, name: Name, limits: Arc<dyn Limits>, access: CurrentAccess) -> Connection {
+        Connection::new(
+            self.routes.clone(),
+            self.links.clone(),
+            name,
+            limits,
+            access,
+        )
     }
 }
 

@@ -185,6 +185,7 @@ impl Routes {
             true => Err(stopping()),
             false => servers.call(acquire).await.map_err(Cause::from),
         };
+        let event_room = reply.as_ref().ok().and_then(crate::events::room);
         let (progress, ended) = match reply {
             Ok(Reply {
                 ownership: Some(ownership),
@@ -196,6 +197,7 @@ impl Routes {
                     ownership,
                     file,
                     bytes_max,
+                    event_room,
                     sent_at,
                 };
                 // The servers reply at once if the former owner has released the database.

@@ -2,6 +2,7 @@
 
 use crate::budget::{Budget, NODE_BYTES_MAX};
 use crate::config::Wire;
+use crate::events::{BrokerAccess, Producer};
 use crate::owner::{LocalSession, Origin};
 use crate::remote::frames::{self, Frame};
 use crate::remote::messages::{Call, Reply, Request};
@@ -135,7 +136,7 @@ impl Link {
 
     async fn run(
         &self,
-        call: Call,
+        mut call: Call,
         session: Option<Session>,
     ) -> Result<(Reply, Option<Charge>, Option<Session>), Box<Reply>> {
         let failed = |failure| Box::new(Reply::of_failure(failure));
@@ -165,9 +166,15 @@ impl Link {
                 (owned, None, budget, permit)
             }
         };
+        let outdated = || BrokerAccess::denied("the caller's node is not upgraded yet");
+        let access = call.access.take().unwrap_or_else(outdated);
+        let producer = Arc::new(Producer {
+            database: owned.name.clone(),
+            access: Arc::new(move || access.clone()),
+        });
         let (work, state) = call.into_parts();
         let (work, limits) = (Arc::new(work), budget.clone() as Arc<dyn Limits>);
-        let response = owned.call(self.origin, &work, &state, pinned, &limits);
+        let response = owned.call((self.origin, producer), &work, &state, pinned, &limits);
         let response = response.await.map_err(failed)?;
         let (mut reply, charge) = Reply::of_result(response.result, response.state);
         reply.cpu_micros = budget.take_cpu_micros();

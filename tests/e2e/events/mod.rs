@@ -6,3 +6,4 @@ mod pace;
 mod releases;
 mod sdks;
 mod teams;
+mod transactions;

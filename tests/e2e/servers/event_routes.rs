@@ -69,13 +69,16 @@ async fn a_follower_forwards_and_a_tail_continues_after_a_leader_change() {
     apply_ready(&client, broker("default", "default")).await;
 
     let tail = Tail::start(&config);
-    expect(&config, "send --type t --id a --data [1]", true, "Sent");
+    let once = "send --type t --id a --data [1] --idempotency-key k";
+    expect(&config, once, true, "Sent");
     let event = tail.next();
     assert_eq!((&event["id"], &event["data"]), (&json!("a"), &json!([1])));
     expect(&config, "dead-letters list none", false, "does not exist");
 
     site.ask(follower, &["member", "lead", follower]);
     tail.expect_notice("reconnected");
+    // The new leader knows the key.
+    expect(&config, once, true, "Sent");
     expect(&config, "send --type t --id b", true, "Sent");
     assert_eq!(tail.next()["id"], "b");
 }

@@ -55,6 +55,7 @@ fn event_headers(mut headers: Vec<(String, Vec<u8>)>) -> Vec<(String, Vec<u8>)> 
     let others = [
         "content-type",
         "euston-delivery",
+        "idempotency-key",
         "prefer",
         "retry-after",
         "traceparent",

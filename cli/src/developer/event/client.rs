@@ -8,8 +8,8 @@ use euston_backup::volume_transfer::Chunks;
 use euston_event_service::protocol::{
     KEEP_ALIVE, TailLine, backlog_path, dead_letters_path, events_path, resource,
 };
-use euston_events::Event;
 use euston_events::config::{Name, SubscriptionKey};
+use euston_events::{Event, idempotency};
 use euston_management::Reply;
 use futures::{StreamExt, TryStreamExt};
 use http::header::CONTENT_TYPE;
@@ -39,9 +39,14 @@ pub(super) async fn send(
     client: &kube::Client,
     broker: &Name,
     event: &Event,
+    key: Option<&str>,
 ) -> anyhow::Result<()> {
     let path = events_path(broker);
-    let sent = exchange(client, Method::POST, &path, event.to_http());
+    let (mut headers, body) = event.to_http();
+    if let Some(key) = key {
+        headers.insert(idempotency::HEADER, key.parse()?);
+    }
+    let sent = exchange(client, Method::POST, &path, (headers, body));
     sent.await.map(drop)
 }
 

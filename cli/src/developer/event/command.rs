@@ -10,7 +10,7 @@ use clap::{Args, Subcommand, value_parser};
 use euston_api::names::dns1123_subdomain;
 use euston_event_service::protocol::{LIST_MAX, TailLine};
 use euston_events::config::{Kind, Name, SubscriptionKey};
-use euston_events::{DELAY_ATTRIBUTE, EVENT_BYTES_MAX, Event};
+use euston_events::{DELAY_ATTRIBUTE, EVENT_BYTES_MAX, Event, idempotency};
 use euston_machine::text_file;
 use http::StatusCode;
 use serde::de::IgnoredAny;
@@ -95,6 +95,9 @@ struct SendArgs {
     /// Deliver it after this time, as in 30s or 2d; at most the Broker's retention time
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     delay: Option<Duration>,
+    /// Store nothing if the Broker has accepted this key from the same source within 10 minutes
+    #[arg(long, value_name = "KEY", value_parser = idempotency::parse)]
+    idempotency_key: Option<String>,
 }
 
 #[derive(Subcommand, Debug, Clone)]
@@ -175,7 +178,8 @@ pub(crate) async fn run(args: EventArgs, global: &Global) -> anyhow::Result<()> 
         EventCommand::Send(args) => {
             let data = args.data.as_deref().map(read_data).transpose()?;
             let (broker, event) = (Name::new(&namespace, &args.broker), event(&args, data)?);
-            let sent = client::send(&client, &broker, &event).await;
+            let sent =
+                client::send(&client, &broker, &event, args.idempotency_key.as_deref()).await;
             sent.with_context(|| format!("cannot send the event to the Broker {broker}"))?;
             let id = event.get("id").unwrap_or_default();
             match global.output {

@@ -16,7 +16,7 @@ use k8s_openapi::api::core::v1::{Node, ResourceQuota};
 use kube::api::{ListParams, PostParams};
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::namespace_bytes_max;
+use crate::limits::{event_bytes_left, namespace_bytes_max};
 use crate::plan::data_lost;
 
 const API_TIMEOUT: Duration = Duration::from_secs(10);
@@ -148,6 +148,15 @@ impl Catalog for ApiCatalog {
         let nodes = real_nodes(&self.client).await?.into_iter();
         let outdated = nodes.filter(is_outdated);
         Ok(outdated.filter_map(|node| node.metadata.name).collect())
+    }
+
+    fn namespace_uid(&self, namespace: &str) -> Option<String> {
+        namespace_uid(&self.api, namespace)
+    }
+
+    fn event_bytes_left(&self, namespace: &str) -> u64 {
+        let quotas = self.quotas.get();
+        quotas.map_or(0, |all| event_bytes_left(&all.list_namespace(namespace)))
     }
 }
 

@@ -11,6 +11,7 @@ use euston_data::Name;
 use euston_data::execute::{self, MESSAGE_BYTES_MAX};
 use euston_data::names::Bindings;
 use euston_data_log::Service;
+use euston_events::outbox::BROKERS_HEADER;
 use euston_tls::HttpsClient;
 use http::header::CONTENT_TYPE;
 use http_body_util::{BodyExt, Full, Limited};
@@ -29,14 +30,15 @@ const PODS_MAX: u32 = 500;
 const REPEATS_MAX: usize = 50;
 const REPEAT_PAUSE: Duration = Duration::from_millis(200);
 
-/// Runs an encoded [`execute::Request`], and creates the database if there is none.
+/// Runs an encoded [`execute::Request`], and creates the database if there is none. See [`BROKERS_HEADER`] for `brokers`.
 pub(crate) async fn execute(
     cluster: (&Service, &kube::Client, &HttpsClient),
     name: &Name,
     request: Bytes,
+    brokers: &str,
 ) -> anyhow::Result<execute::Response> {
     for _ in 0..REPEATS_MAX {
-        if let Some(response) = attempt(cluster, name, &request).await? {
+        if let Some(response) = attempt(cluster, name, &request, brokers).await? {
             return Ok(response);
         }
         tokio::time::sleep(REPEAT_PAUSE).await;
@@ -49,6 +51,7 @@ async fn attempt(
     (service, client, peers): (&Service, &kube::Client, &HttpsClient),
     name: &Name,
     request: &Bytes,
+    brokers: &str,
 ) -> anyhow::Result<Option<execute::Response>> {
     let owner = service.get(name).await?.and_then(|summary| summary.owner);
     let users = match owner {
@@ -69,6 +72,7 @@ async fn attempt(
         let body = Full::new(request.clone()).map_err(|never| match never {});
         let request = http::Request::post(format!("https://{address}{}", execute::path(name)))
             .header(CONTENT_TYPE, "application/json")
+            .header(BROKERS_HEADER, brokers)
             .body(body.boxed_unsync())?;
         let exchange = async {
             let (head, body) = match peers.send(request).await {

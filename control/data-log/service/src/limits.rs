@@ -1,9 +1,10 @@
-//! The size limit that ResourceQuotas set for a namespace's databases.
+//! The size limits that ResourceQuotas set for a namespace's databases and their events.
 
 use std::sync::Arc;
 
 use euston_api::quantity::parse_value;
 use euston_data::names::QUOTA_BYTES;
+use euston_knative::eventing;
 use k8s_openapi::api::core::v1::ResourceQuota;
 
 /// The lowest limit. Scopes select pods and claims, so a quota with scopes does not apply.
@@ -14,6 +15,21 @@ pub(crate) fn namespace_bytes_max(quotas: &[Arc<ResourceQuota>]) -> Option<u64> 
         .filter_map(|spec| parse_value(spec.hard.as_ref()?.get(QUOTA_BYTES)?))
         .min()
         .map(|bytes| u64::try_from(bytes).unwrap_or(0))
+}
+
+/// What the namespace's backlogs leave of the lowest limit on events, as of the quotas' statuses.
+pub(crate) fn event_bytes_left(quotas: &[Arc<ResourceQuota>]) -> u64 {
+    let left = quotas.iter().filter_map(|quota| {
+        let spec = quota.spec.as_ref();
+        let spec = spec.filter(|spec| spec.scopes.is_none() && spec.scope_selector.is_none())?;
+        let hard = parse_value(spec.hard.as_ref()?.get(eventing::QUOTA_BYTES)?)?;
+        let used = quota
+            .status
+            .as_ref()
+            .and_then(|status| parse_value(status.used.as_ref()?.get(eventing::QUOTA_BYTES)?));
+        Some(u64::try_from(hard.saturating_sub(used.unwrap_or(0))).unwrap_or(0))
+    });
+    left.min().unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

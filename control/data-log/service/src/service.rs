@@ -10,6 +10,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
+use euston_access::Action;
 use euston_apiserver::ApiServer;
 use euston_apiserver::routes::{Access, Caller, Flow, Right, Route, Routes};
 use euston_client::Api;
@@ -17,6 +18,7 @@ use euston_data::execute::{self, MESSAGE_BYTES_MAX};
 use euston_data::names::{DATA, DATABASES as RESOURCE, GROUP};
 use euston_data::{Error, Kind, Name};
 use euston_data_log::{Service, Summary};
+use euston_events::outbox::DEFAULT_BROKER;
 use euston_kinds::data::Database;
 use euston_machine::describe;
 use euston_management::{api_failure, failure, interruptible_reply, stream_reply};
@@ -46,6 +48,7 @@ static OPERATIONS: LazyLock<Pool> = LazyLock::new(|| Pool::new(OPERATIONS_MAX));
 
 #[derive(Clone)]
 struct Databases {
+    api: ApiServer,
     client: kube::Client,
     service: Service,
     nodes: HttpsClient,
@@ -72,6 +75,7 @@ struct ImportOptions {
 /// `nodes` is the server's client of the nodes' API.
 pub fn routes(api: &ApiServer, service: Service, nodes: HttpsClient) -> Routes {
     let databases = Databases {
+        api: api.clone(),
         client: api_client(api),
         service,
         nodes,
@@ -124,6 +128,27 @@ fn refused(error: Error) -> Response {
 }
 
 impl Databases {
+    /// The value of [`euston_events::outbox::BROKERS_HEADER`].
+    fn allowed_brokers(&self, caller: &Caller) -> &'static str {
+        let allows = |name| {
+            let action = Action {
+                verb: "create",
+                group: "eventing.knative.dev",
+                resource: "brokers",
+                subresource: "events",
+                namespace: caller.namespace(),
+                name,
+                ..Action::default()
+            };
+            self.api.allows(caller.user(), action)
+        };
+        match allows("") {
+            true => "*",
+            false if allows(DEFAULT_BROKER) => DEFAULT_BROKER,
+            false => "",
+        }
+    }
+
     /// Finds the request's database, which must be of `kind` if that is given. With `may_create`, it need not exist.
     async fn begin(
         &self,
@@ -221,10 +246,11 @@ async fn execute(
     let body = read.await.context("cannot read the statements");
     let body =
         body.map_err(|error| failure(StatusCode::BAD_REQUEST, &describe::sentence(&error)))?;
+    let brokers = databases.allowed_brokers(&caller);
     let operation = async move {
         let _held = (permit, CHANGES.token());
         let cluster = (&databases.service, &databases.client, &databases.nodes);
-        forward::execute(cluster, &name, body).await
+        forward::execute(cluster, &name, body, brokers).await
     };
     Ok(interruptible_reply(caller, Box::pin(operation)).await)
 }

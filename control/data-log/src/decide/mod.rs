@@ -4,6 +4,7 @@ pub(crate) mod blobs;
 pub(crate) mod clock;
 pub(crate) mod deleted;
 pub(crate) mod history;
+pub(crate) mod outbox;
 pub(crate) mod removal;
 pub(crate) mod sqlite;
 pub(crate) mod staging;

@@ -31,7 +31,8 @@ static DEAD_LETTER_OPERATIONS: LazyLock<Pool> = LazyLock::new(|| Pool::new(8));
 
 /// An authorized request.
 pub(crate) enum Operation {
-    Send(Name, Event),
+    /// With its idempotency key.
+    Send(Name, Event, Option<String>),
     Tail(Name),
     List(SubscriptionKey, usize),
     Replay(SubscriptionKey, Option<u64>),
@@ -51,8 +52,10 @@ impl Operation {
         dispatcher: Dispatcher,
     ) -> Result<Response, Refusal> {
         match self {
-            Self::Send(broker, event) => {
-                dispatcher.publish(broker, event.clone()).await?;
+            Self::Send(broker, event, key) => {
+                dispatcher
+                    .publish_once(broker, event.clone(), key.as_deref())
+                    .await?;
                 Ok(StatusCode::ACCEPTED.into_response())
             }
             Self::Tail(broker) => {

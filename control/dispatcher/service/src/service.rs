@@ -9,9 +9,9 @@ use axum::handler::Handler;
 use axum::response::Response;
 use bytes::Bytes;
 use euston_apiserver::routes::{Access, Caller, Flow, Right, Route, Routes};
-use euston_dispatcher::{Dispatcher, check_delay};
+use euston_dispatcher::{Dispatcher, check_delay, check_keys};
 use euston_events::config::{Kind, Name, SubscriptionKey};
-use euston_events::{Event, MESSAGE_BYTES_MAX, Refusal, RefusalKind};
+use euston_events::{Event, MESSAGE_BYTES_MAX, Refusal, RefusalKind, idempotency};
 use euston_heartbeat::Group;
 use euston_management::{failure, relay_reply};
 use euston_shares::Pool;
@@ -132,7 +132,11 @@ async fn try_send(
     let event = read_event(head, body).await;
     let event = event.map_err(|refusal| refused(&refusal))?;
     check_delay(&service.data, &event).map_err(|refusal| refused(&refusal))?;
-    let operation = Operation::Send(object(caller), event);
+    let key = idempotency::key(&head.headers).map_err(|refusal| refused(&refusal))?;
+    if key.is_some() {
+        check_keys(&service.data).map_err(|refusal| refused(&refusal))?;
+    }
+    let operation = Operation::Send(object(caller), event, key);
     Ok(service.serve(caller, head, operation).await)
 }
 
@@ -238,7 +242,7 @@ impl Service {
         let leader = leader.filter(|_| self.group.leads().is_none());
         let leader = leader.ok_or_else(no_dispatcher)?;
         let (headers, body) = match operation {
-            Operation::Send(_, event) => event.to_http(),
+            Operation::Send(_, event, _) => event.to_http(),
             _ => (http::HeaderMap::new(), Bytes::new()),
         };
         let target = head.uri.path_and_query().map_or("", |one| one.as_str());
@@ -250,6 +254,11 @@ impl Service {
             .body(body.boxed_unsync())
             .map_err(|error| RefusalKind::Invalid.because(error.to_string()))?;
         request.headers_mut().extend(headers);
+        if let Some(key) = head.headers.get(idempotency::HEADER) {
+            request
+                .headers_mut()
+                .insert(idempotency::HEADER, key.clone());
+        }
         if let Some(Ok(id)) = caller.audit_id().map(http::HeaderValue::try_from) {
             request.headers_mut().insert("audit-id", id);
         }

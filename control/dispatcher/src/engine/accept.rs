@@ -1,12 +1,11 @@
 //! Accepts events: permissions, limits and filters.
 
 use std::collections::{BTreeSet, HashMap};
-use std::time::Duration;
 
 use euston_events::config::{Broker, Name, SubscriptionKey};
+use euston_events::outbox::parse_delay;
 use euston_events::{DELAY_ATTRIBUTE, EVENT_BYTES_MAX, Event, Filter, Refusal, RefusalKind};
 use euston_shares::{Ledger, Tenant};
-use jiff::SignedDuration;
 use prost::Message;
 
 use super::batch::{Completion, Step};
@@ -49,6 +48,15 @@ pub(crate) enum Producer<'a> {
     Pod(u64, &'a str),
     /// A delivery to a Broker's URL: its link and its ID.
     Delivery(u64, u64),
+}
+
+/// How an event reaches its Broker.
+#[derive(Clone, Copy, PartialEq)]
+enum Arrival {
+    Published,
+    Reply,
+    /// From the outbox. It cannot be refused, so the Broker's limits on one event's size and delay do not apply.
+    Committed,
 }
 
 /// A Broker and its Triggers. Either can exist without the other.
@@ -113,9 +121,22 @@ impl<W> Engine<W> {
     }
 
     /// Responds when the event is durable in the backlog of every matching Trigger.
-    pub(crate) fn publish(&mut self, from: Producer, broker: &Name, event: Event, waiter: W) {
-        let accepted = self.admit(from, broker, &event);
-        match accepted.and_then(|descent| self.route(broker, event, descent, 1)) {
+    /// With an idempotency key that the Broker has seen from the same source, it stores nothing.
+    pub(crate) fn publish_once(
+        &mut self,
+        from: Producer,
+        broker: &Name,
+        event: Event,
+        key: Option<&str>,
+        waiter: W,
+    ) {
+        let routed = self
+            .admit(from, broker, &event)
+            .and_then(|descent| match key {
+                Some(key) => self.route_once(broker, event, descent, key),
+                None => self.route_published(broker, event, descent),
+            });
+        match routed {
             Ok(tenant) => {
                 let respond = Step::Then(Completion::Respond(waiter, 0));
                 self.steps.queue(&tenant).push_back(respond);
@@ -168,15 +189,29 @@ impl<W> Engine<W> {
         Ok(descent)
     }
 
-    /// Appends a reply, as [`Engine::publish`] would.
+    /// Appends a reply, as [`Engine::publish_once`] would.
     pub(super) fn route_reply(
         &mut self,
         broker: &Name,
         event: Event,
         descent: Descent,
     ) -> Result<(), Refusal> {
-        self.route(broker, event, descent, REPLY_ALLOWANCE)
+        self.route(broker, event, descent, Arrival::Reply).map(drop)
+    }
+
+    pub(super) fn route_committed(&mut self, broker: &Name, event: Event) -> Result<(), Refusal> {
+        let descent = descent_of(&event)?;
+        self.route(broker, event, descent, Arrival::Committed)
             .map(drop)
+    }
+
+    pub(super) fn route_published(
+        &mut self,
+        broker: &Name,
+        event: Event,
+        descent: Descent,
+    ) -> Result<Tenant, Refusal> {
+        self.route(broker, event, descent, Arrival::Published)
     }
 
     /// Returns the namespace whose steps store the event.
@@ -185,14 +220,19 @@ impl<W> Engine<W> {
         broker: &Name,
         mut event: Event,
         Descent { ttl, lineage }: Descent,
-        allowance: u64,
+        arrival: Arrival,
     ) -> Result<Tenant, Refusal> {
         let route = self.routes.get(broker);
         let Some((route, config)) = route.and_then(|route| Some((route, route.config.as_ref()?)))
         else {
             return Err(no_broker(broker));
         };
-        check_size(&event, config.event_bytes_max)?;
+        let (allowance, bytes_max) = match arrival {
+            Arrival::Published => (1, config.event_bytes_max),
+            Arrival::Reply => (REPLY_ALLOWANCE, config.event_bytes_max),
+            Arrival::Committed => (1, EVENT_BYTES_MAX),
+        };
+        check_size(&event, bytes_max)?;
         if ttl == 0 {
             let why = format!("the event's {TTL} is used up; it is probably in a loop");
             return Err(RefusalKind::Invalid.because(why));
@@ -204,7 +244,7 @@ impl<W> Engine<W> {
         let lineage = lineage.map(|cause| self.loops.next(cause)).transpose()?;
         let delay = take_delay(&mut event)?;
         let ids = self.matching(route, &event);
-        if delay > 0 {
+        if delay > 0 && arrival != Arrival::Committed {
             self.check_delay(delay, &ids)?;
         }
         let envelope = Envelope {
@@ -358,7 +398,12 @@ impl<W> Engine<W> {
         self.fits_disk(most.unwrap_or(0), STEP_BYTES_MAX as u64)
     }
 
-    fn check_capacity(&self, tenant: &Tenant, bytes: u64, allowance: u64) -> Result<(), Refusal> {
+    pub(super) fn check_capacity(
+        &self,
+        tenant: &Tenant,
+        bytes: u64,
+        allowance: u64,
+    ) -> Result<(), Refusal> {
         let namespace = tenant.namespace_name().unwrap_or_default();
         let used = self.namespace_bytes.get(namespace).copied().unwrap_or(0);
         let quota = self.quotas.get(namespace).copied().unwrap_or(u64::MAX);
@@ -447,13 +492,9 @@ fn take_delay(event: &mut Event) -> Result<u64, Refusal> {
     let Some(text) = event.attributes.remove(DELAY_ATTRIBUTE) else {
         return Ok(0);
     };
-    let seconds = text.parse().map(Duration::from_secs);
-    let delay = seconds.or_else(|_| text.parse::<SignedDuration>().and_then(Duration::try_from));
-    delay.map(millis).map_err(|_| {
-        RefusalKind::Invalid.because(format!(
-            "{DELAY_ATTRIBUTE} must be a number of seconds, or a duration such as 1h30m"
-        ))
-    })
+    parse_delay(&text)
+        .map(millis)
+        .map_err(|error| RefusalKind::Invalid.because(error.0))
 }
 
 fn check_size(event: &Event, bytes_max: usize) -> Result<(), Refusal> {

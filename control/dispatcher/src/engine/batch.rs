@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use bytes::Bytes;
 use euston_data_log::EventChanges;
+use euston_data_log::internal::{SideRecord, SideWrites};
 use euston_events::Event;
 use euston_events::config::Name;
 use euston_shares::Tenant;
@@ -19,6 +21,10 @@ use crate::records::{self, Entry};
 const COMMIT_BYTES_MAX: usize = 1920 << 10;
 /// Each costs the thread that applies the log a few file operations.
 const COMMIT_SUBSCRIPTIONS_MAX: usize = 256;
+/// With the records of subscriptions, these stay below the data log's limit.
+const COMMIT_WRITES_MAX: usize = 400;
+/// A small [`Step::Write`] may exceed a commit's limits, so that it shares the commit of the entries before it.
+const WRITE_SLACK_BYTES: usize = 32 << 10;
 /// The part of a commit in which results of deliveries precede new events. The rest holds an event of any size.
 const RESULT_BYTES_MAX: usize = 256 << 10;
 /// How long results of deliveries wait for a commit with new events. A crash repeats the deliveries of about this time.
@@ -37,6 +43,8 @@ pub(super) enum Step<W> {
     /// With a sequence number, the entry is dropped unless that is a new one.
     Append(Id, Lane, Entry, Option<u64>),
     Save(Id),
+    /// `None` deletes the record.
+    Write(SideRecord, Option<Bytes>),
     /// Happens when all earlier steps of its namespace are durable.
     Then(Completion<W>),
 }
@@ -69,10 +77,23 @@ impl<W> Completion<W> {
 #[derive(Default)]
 struct Selection {
     ids: BTreeSet<Id>,
+    writes: SideWrites,
     bytes: usize,
 }
 
 impl Selection {
+    fn write(&mut self, name: &SideRecord, record: Option<&Bytes>) -> bool {
+        let (SideRecord::Outbox(text) | SideRecord::Keys(text)) = name;
+        let bytes = self.bytes + text.len() + record.map_or(0, Bytes::len);
+        let fits =
+            self.writes.len() <= COMMIT_WRITES_MAX && bytes <= COMMIT_BYTES_MAX + WRITE_SLACK_BYTES;
+        if fits {
+            self.writes.insert(name.clone(), record.cloned());
+            self.bytes = bytes;
+        }
+        fits
+    }
+
     fn add<W>(&mut self, id: Id, backlog: &Backlog<W>, entry_bytes: usize, max: usize) -> bool {
         let mut bytes = self.bytes + entry_bytes;
         if !self.ids.contains(&id) {
@@ -163,7 +184,7 @@ impl<W> Engine<W> {
     }
 
     /// The changes to commit. Call [`Engine::end_commit`] when they are durable.
-    pub(crate) fn begin_commit(&mut self) -> EventChanges {
+    pub(crate) fn begin_commit(&mut self) -> (EventChanges, SideWrites) {
         let (mut selection, mut completions) = (Selection::default(), Vec::new());
         self.select_dirty(&mut selection, RESULT_BYTES_MAX);
         let mut turns = self.steps.tenants();
@@ -190,7 +211,7 @@ impl<W> Engine<W> {
         self.gathering
             .begin_commit(self.now, self.steps.tenants() == 0);
         self.committing = Some((selection.ids.into_iter().collect(), completions));
-        changes
+        (changes, selection.writes)
     }
 
     fn take_turn(
@@ -208,9 +229,12 @@ impl<W> Engine<W> {
             let (id, bytes) = match step {
                 Step::Append(id, _, entry, _) => (Some(*id), entry.bytes.len()),
                 Step::Save(id) => (Some(*id), 0),
-                Step::Then(_) => (None, 0),
+                Step::Write(name, record) if !selection.write(name, record.as_ref()) => return,
+                Step::Write(..) | Step::Then(_) => (None, 0),
             };
-            let is_over = selection.bytes >= end.0 || selection.ids.len() >= end.1;
+            let is_over = selection.bytes >= end.0
+                || selection.ids.len() >= end.1
+                || selection.writes.len() >= COMMIT_WRITES_MAX;
             if let Some((id, backlog)) = id.and_then(|id| Some((id, self.backlogs.get(&id)?)))
                 && (is_over || !selection.add(id, backlog, bytes, COMMIT_BYTES_MAX))
             {

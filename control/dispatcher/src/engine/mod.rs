@@ -11,7 +11,9 @@ mod dead_letters;
 mod delay;
 mod deliver;
 mod gathering;
+mod keys;
 mod loops;
+mod outbox;
 mod results;
 mod retention;
 #[cfg(test)]
@@ -42,7 +44,9 @@ use self::batch::{Completion, Step};
 pub(crate) use self::dead_letters::Disposal;
 use self::deliver::Flight;
 use self::gathering::Gathering;
+use self::keys::Keys;
 use self::loops::Loops;
+use self::outbox::Outbox;
 use self::subscription::Lane;
 pub(crate) use self::subscription::{Backlog, Config, Counts};
 use self::turns::Turns;
@@ -122,6 +126,8 @@ pub(crate) struct Engine<W> {
     flights: BTreeMap<u64, Flight>,
     flight_bytes: Ledger,
     loops: Loops,
+    keys: Keys,
+    outbox: Outbox,
     /// When to look for deliveries that their node has not reported on.
     flights_checked_until: u64,
     timers: BTreeSet<(u64, Id)>,
@@ -178,6 +184,8 @@ impl<W> Engine<W> {
             flights: BTreeMap::new(),
             flight_bytes: Ledger::new(deliver::FLIGHT_BYTES_MAX, 0),
             loops: Loops::default(),
+            keys: Keys::default(),
+            outbox: Outbox::new(now, !records.is_empty()),
             flights_checked_until: 0,
             timers: BTreeSet::new(),
             steps: Turns::new(),
@@ -412,12 +420,17 @@ impl<W> Engine<W> {
     pub(crate) fn next_tick(&self) -> Option<u64> {
         let flights = (!self.flights.is_empty()).then_some(self.flights_checked_until);
         let timer = self.timers.first().map(|(due, _)| *due);
-        flights.into_iter().chain(timer).min()
+        flights
+            .into_iter()
+            .chain(timer)
+            .chain(self.next_key_expiry())
+            .min()
     }
 
     /// Does what is due.
     pub(crate) fn tick(&mut self) {
         self.abandon_late_flights();
+        self.expire_keys();
         while let Some((_, id)) = self.timers.first().filter(|(due, _)| *due <= self.now) {
             let id = *id;
             self.timers.pop_first();

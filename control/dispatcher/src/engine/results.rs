@@ -1,5 +1,7 @@
 //! Takes the results of deliveries: replies, retries and dead letter sinks.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
 use bytes::Bytes;
 use euston_events::link::Delivered;
 use euston_events::{Event, RefusalKind};
@@ -73,7 +75,7 @@ impl<W> Engine<W> {
                     Some(_) => backlog
                         .pace
                         .throttle
-                        .on_refusal(flight.start, now, retry_after),
+                        .on_refusal(identify(flight), now, retry_after),
                     None => backlog
                         .pace
                         .window
@@ -160,7 +162,7 @@ impl<W> Engine<W> {
         let (is_repeated, throttle) =
             (*refusals > SLOWING_REFUSALS_MAX, &mut backlog.pace.throttle);
         if !is_repeated {
-            throttle.on_refusal(flight.start, self.now, retry_after);
+            throttle.on_refusal(identify(flight), self.now, retry_after);
         }
         if let Some(wait) = retry_after.filter(|wait| *wait >= REPORTED_WAIT_MIN) {
             backlog.last_error = Some(format!("{cause} (Retry-After: {} s)", wait / 1000));
@@ -224,6 +226,16 @@ impl<W> Engine<W> {
         };
         self.keep_dead_letter(id, offset, flight.entry.open().ok()?.event, &failure)
     }
+}
+
+/// A hash of a delivery's event, whose offset changes in a delay queue, and its start.
+fn identify(flight: &Flight) -> (u64, Start) {
+    let (event, mut hasher) = (
+        flight.entry.open().unwrap_or_default().event,
+        DefaultHasher::new(),
+    );
+    (event.attributes, event.data).hash(&mut hasher);
+    (hasher.finish(), flight.start)
 }
 
 /// Gives a reply without a trace context that of its cause.

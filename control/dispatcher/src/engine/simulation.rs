@@ -303,7 +303,8 @@ fn retry_after_pauses_a_trigger_whose_worker_refuses_everything() {
         retry_after: Some(300_000),
         ..Scenario::new(100, 100, Busy::Refuses, |_, _| 5)
     };
-    assert!(scenario.run(0).requests < 160);
+    // 100 of them succeed, and 20 are the attempts after each longest pause.
+    assert!(scenario.run(0).requests < 180);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 mod clocks;
 mod commits;
 mod controls;
+mod keys;
+mod outbox;
 mod shares;
 mod waiting;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use euston_data_log::internal::{SideRecord, SideWrites};
 use euston_data_log::{EventChanges, FileId, FileOp};
 use euston_events::config::{
     Broker, Controls, DeliveryPolicy, Kind, Name, Status, Subscription, SubscriptionKey,
@@ -24,7 +25,8 @@ pub(super) struct World {
     pub(super) settings: Settings,
     pub(super) records: BTreeMap<String, Bytes>,
     pub(super) files: HashMap<FileId, Vec<u8>>,
-    pub(super) commit: Option<EventChanges>,
+    pub(super) side: BTreeMap<SideRecord, Bytes>,
+    pub(super) commit: Option<(EventChanges, SideWrites)>,
     pub(super) reads: Vec<(ReadId, Vec<Part>)>,
     pub(super) deliveries: Vec<Deliver>,
     pub(super) responses: HashMap<u64, Result<u64, Refusal>>,
@@ -84,6 +86,12 @@ fn load(
     engine
 }
 
+impl Engine<u64> {
+    pub(super) fn publish(&mut self, from: Producer, broker: &Name, event: Event, waiter: u64) {
+        self.publish_once(from, broker, event, None, waiter);
+    }
+}
+
 impl World {
     pub(super) fn new(backlog_bytes_max: u64, triggers: Vec<(&str, Subscription)>) -> Self {
         let config = Broker {
@@ -106,11 +114,13 @@ impl World {
             Outages::default(),
         );
         engine.can_delay = true;
+        engine.route_outbox(Vec::new(), &|_| None).unwrap();
         Self {
             engine,
             settings,
             records: BTreeMap::new(),
             files: HashMap::new(),
+            side: BTreeMap::new(),
             commit: None,
             reads: Vec::new(),
             deliveries: Vec::new(),
@@ -143,6 +153,22 @@ impl World {
             self.engine.outages.clone(),
         );
         (self.commit, self.reads, self.deliveries) = Default::default();
+        let (mut outbox, mut keys) = (Vec::new(), Vec::new());
+        for (name, record) in self.side.clone() {
+            match name {
+                SideRecord::Outbox(name) => outbox.push((name, record)),
+                SideRecord::Keys(name) => keys.push((name, record)),
+            }
+        }
+        self.engine.load_keys(keys).unwrap();
+        self.route_outbox(outbox);
+    }
+
+    /// Namespaces have an empty UID.
+    pub(super) fn route_outbox(&mut self, new: Vec<(String, Bytes)>) {
+        self.engine
+            .route_outbox(new, &|_| Some(String::new()))
+            .unwrap();
     }
 
     pub(super) fn set(&mut self, name: &str, trigger: Option<Subscription>) {
@@ -193,11 +219,16 @@ impl World {
 
     /// Writes the commit in progress, without telling the engine.
     pub(super) fn apply(&mut self) -> bool {
-        let Some(changes) = self.commit.take() else {
+        let Some((changes, writes)) = self.commit.take() else {
             return false;
         };
         let mut bytes = 48 * changes.files.len();
-        assert!(changes.records.len() < 1000);
+        assert!(changes.records.len() + writes.len() < 1000);
+        for (name, record) in writes {
+            bytes += record.as_ref().map_or(0, Bytes::len);
+            self.side.remove(&name);
+            self.side.extend(record.map(|record| (name, record)));
+        }
         for (name, record) in changes.records {
             bytes += name.len() + record.as_ref().map_or(0, Bytes::len);
             self.records.remove(&name);
@@ -262,6 +293,7 @@ impl World {
     pub(super) fn wait(&mut self, time: Duration) {
         self.engine.now += time.as_millis() as u64;
         self.engine.tick();
+        self.route_outbox(Vec::new());
         self.settle();
     }
 

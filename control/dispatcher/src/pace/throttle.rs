@@ -13,7 +13,9 @@ const GROWTH: f64 = 0.0001;
 const SLOW_GROWTH: f64 = 0.002;
 /// After only refusals for this time, `Retry-After` applies to the whole subscription and not just to their events.
 const OUTAGE: u64 = 2000;
-/// The longest pause without `Retry-After`.
+/// The refusals of fewer different events do not pause the subscription.
+const OUTAGE_EVENTS: usize = 3;
+/// The longest pause, after which another event is tried.
 const PAUSE_MAX: u64 = 30_000;
 /// A refill that succeeds earns one credit, up to the first value, and a refused one costs the second.
 const REFILL_CREDITS: (u32, u32) = (12, 4);
@@ -63,6 +65,8 @@ pub(crate) struct Throttle {
     streak: u32,
     /// The first refusal since the last success.
     refused_since: Option<u64>,
+    /// Up to [`OUTAGE_EVENTS`] events that were refused since then.
+    refused: Vec<u64>,
     paused_until: u64,
     may_refill: bool,
     refills_from: u64,
@@ -95,6 +99,7 @@ impl Throttle {
     pub(crate) fn on_success(&mut self, start: Start, now: u64) {
         let Some(rate) = self.rate else { return };
         (self.refused_since, self.paused_until) = (None, 0);
+        self.refused.clear();
         self.may_refill = now >= self.refills_from;
         self.successes += 1;
         if start.is_refill {
@@ -110,7 +115,16 @@ impl Throttle {
         }
     }
 
-    pub(crate) fn on_refusal(&mut self, start: Start, now: u64, retry_after: Option<u64>) {
+    /// `event` is the same for all attempts of one event.
+    pub(crate) fn on_refusal(
+        &mut self,
+        (event, start): (u64, Start),
+        now: u64,
+        retry_after: Option<u64>,
+    ) {
+        if self.refused.len() < OUTAGE_EVENTS && !self.refused.contains(&event) {
+            self.refused.push(event);
+        }
         self.may_refill = false;
         if start.is_refill {
             match self.credits.checked_sub(REFILL_CREDITS.1) {
@@ -119,7 +133,9 @@ impl Throttle {
             }
         } else if let Some(since) = self.refused_since {
             let pause = retry_after.filter(|_| now - since >= OUTAGE).unwrap_or(0);
-            self.paused_until = now + pause.max(((now - since) / 16).min(PAUSE_MAX));
+            if self.refused.len() == OUTAGE_EVENTS {
+                self.paused_until = now + pause.max((now - since) / 16).min(PAUSE_MAX);
+            }
         } else if start.at > self.lowered_at {
             let measured = self.successes as f64 * 1000.0 / (now - self.lowered_at) as f64;
             let rate = match self.rate {

@@ -23,6 +23,7 @@ const STALLED_SECONDS: i64 = 600;
 pub(super) fn check(facts: &Facts, out: &mut Vec<Problem>) {
     check_databases(facts, out);
     check_events(facts, out);
+    check_waiting_events(facts, out);
     check_ingresses(facts, out);
     gateways::check(facts, out);
     for claim in facts.objects.of(CLAIM) {
@@ -218,6 +219,35 @@ fn check_events(facts: &Facts, out: &mut Vec<Problem>) {
                 &remedy,
             ));
         }
+    }
+}
+
+fn check_waiting_events(facts: &Facts, out: &mut Vec<Problem>) {
+    let mut reports = facts.servers.all.iter().filter_map(Server::local);
+    let current = reports.find(|local| local.data_log.as_ref().is_some_and(|view| view.is_current));
+    let brokers = facts.objects.of("Broker").iter();
+    let brokers: HashSet<_> = brokers.map(|one| one.subject("Broker")).collect();
+    for waiting in current.into_iter().flat_map(|local| &local.waiting_events) {
+        let (cause, remedy) = match brokers.contains(&waiting.broker) {
+            true if waiting.seconds < LATE_SECONDS.unsigned_abs() => continue,
+            true => (
+                "it does not accept them",
+                "clear its backlogs and dead letters, or raise its limit or the quota events.euston.dev/bytes",
+            ),
+            false => (
+                "it does not exist",
+                "create it, as with `[events]` in euston.toml; without a Trigger, it discards them",
+            ),
+        };
+        let message = format!(
+            "events of SQL transactions are waiting ({}), because {cause}",
+            waiting.count
+        );
+        out.push(
+            waiting
+                .broker
+                .problem(Failure, "EventsWaiting", &message, remedy),
+        );
     }
 }
 

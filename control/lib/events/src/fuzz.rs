@@ -7,9 +7,34 @@ use prost::Message;
 use crate::Event;
 use crate::link::{self, DispatcherMessage, NodeMessage, Outbox};
 use crate::messaging::{is_subject, matches};
+use crate::outbox::{Entries, Row};
+
+/// Reads `data` as the attributes and the data of a row of `euston_events`. Returns whether that is accepted.
+pub(crate) fn row(data: &[u8]) -> bool {
+    let row = Row {
+        id: "1",
+        source: "s",
+        type_: "t",
+        broker: "b",
+        attributes: str::from_utf8(data).ok(),
+        data,
+        is_binary: false,
+    };
+    let Ok(encoded) = row.encode(jiff::Timestamp::UNIX_EPOCH) else {
+        return false;
+    };
+    let entries = Entries::decode(&*encoded).unwrap_or_default().entries;
+    let event = Event::decode(&*entries[0].event).unwrap_or_default();
+    let (headers, body) = event.to_http();
+    assert_eq!((event.get("id"), &*body), (Some("1"), data));
+    assert_eq!(Event::from_http(&headers, body), Ok(event));
+    true
+}
 
 /// Reads `data` as lines of `NAME:VALUE`, a line without a colon, and a body. An accepted event is the same after a delivery.
+/// Also reads it as a row of `euston_events`.
 pub fn cloud_event(data: &[u8]) {
+    row(data);
     let (mut headers, mut body) = (HeaderMap::new(), data);
     for line in data.split_inclusive(|byte| *byte == b'\n').take(200) {
         body = &body[line.len()..];

@@ -5,6 +5,7 @@
 //! | [`config`] | What the controllers tell the dispatcher, and what it reports |
 //! | [`link`] | The connection from the dispatcher to each node |
 //! | [`messaging`] | Subjects and frames of `wasmcloud:messaging` |
+//! | [`outbox`], [`idempotency`] | Events of SQL transactions; keys that make a publish repeatable |
 //! | `event`, `filter` | CloudEvents and their HTTP binding; the filters of Triggers |
 //! | `refusal` | Why an event was not accepted |
 
@@ -13,8 +14,12 @@ mod event;
 mod filter;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
+#[doc(hidden)]
+pub mod idempotency;
 pub mod link;
 pub mod messaging;
+#[doc(hidden)]
+pub mod outbox;
 mod refusal;
 
 pub use event::{EVENT_BYTES_MAX, Event, InvalidEvent, MESSAGE_BYTES_MAX};

@@ -51,6 +51,9 @@ pub struct NodeMessage {
     /// As [`FromNode::frame`].
     #[prost(oneof = "NodeFrame", tags = "1, 2, 3")]
     pub frame: Option<NodeFrame>,
+    /// With [`Publish`]: the request's `Idempotency-Key`.
+    #[prost(string, optional, tag = "20")]
+    pub idempotency_key: Option<String>,
     /// With [`Delivered`]: the response's `Retry-After`.
     #[prost(uint64, optional, tag = "14")]
     pub retry_after_millis: Option<u64>,
@@ -94,6 +97,9 @@ pub struct DispatcherMessage {
     /// In a link's first message: the dispatcher knows [`crate::DELAY_ATTRIBUTE`], which an earlier one ignores.
     #[prost(bool, tag = "14")]
     pub reads_delays: bool,
+    /// In a link's first message: the dispatcher knows [`NodeMessage::idempotency_key`].
+    #[prost(bool, tag = "20")]
+    pub reads_keys: bool,
     /// With [`Deliver`].
     #[prost(enumeration = "Role", tag = "15")]
     pub role: i32,

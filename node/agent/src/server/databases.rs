@@ -3,11 +3,12 @@
 use super::{Api, MASTERS, refusal};
 use axum::body::{Body, to_bytes};
 use axum::extract::{Extension, Path, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use euston_data::Name;
 use euston_data::execute::MESSAGE_BYTES_MAX;
-use euston_data_node::Error;
+use euston_data_node::{BrokerAccess, Error};
+use euston_events::outbox::BROKERS_HEADER;
 use euston_shares::{Pool, Tenant};
 use euston_tls::PeerIdentity;
 use std::fmt::Display;
@@ -28,18 +29,38 @@ pub(super) async fn execute(
     State(api): State<Api>,
     peer: Option<Extension<PeerIdentity>>,
     Path((namespace, name)): Path<(String, String)>,
+    headers: HeaderMap,
     body: Body,
 ) -> Response {
     if let Some(refusal) = refusal(peer.as_ref(), MASTERS) {
         return refusal;
     }
-    match run(&api, &namespace, &name, body).await {
+    match run(&api, &namespace, &name, broker_access(&headers), body).await {
         Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
         Err(failure) => failure.into_response(),
     }
 }
 
-async fn run(api: &Api, namespace: &str, name: &str, body: Body) -> Result<Vec<u8>, Failure> {
+fn broker_access(headers: &HeaderMap) -> BrokerAccess {
+    let Some(Ok(allowed)) = headers.get(BROKERS_HEADER).map(|value| value.to_str()) else {
+        return BrokerAccess::denied("the server is not upgraded yet");
+    };
+    let mut access = BrokerAccess::denied("it requires the right to create brokers/events");
+    match allowed {
+        "*" => access.is_allowed = true,
+        "" => {}
+        name => access.exceptions.push(name.to_owned()),
+    }
+    access
+}
+
+async fn run(
+    api: &Api,
+    namespace: &str,
+    name: &str,
+    access: BrokerAccess,
+    body: Body,
+) -> Result<Vec<u8>, Failure> {
     let name = Name::new(namespace, name).map_err(invalid)?;
     let tenant = Tenant::application(namespace, name.name());
     let start = async {
@@ -53,7 +74,7 @@ async fn run(api: &Api, namespace: &str, name: &str, body: Body) -> Result<Vec<u
         (StatusCode::SERVICE_UNAVAILABLE, why)
     })?;
     let request = serde_json::from_slice(&body.map_err(invalid)?).map_err(invalid)?;
-    let response = api.databases.execute(name, request).await;
+    let response = api.databases.execute_with(name, request, access).await;
     let response = response.map_err(|error| (status(&error), error.to_string()))?;
     let json = serde_json::to_vec(&response).ok();
     json.filter(|json| json.len() <= MESSAGE_BYTES_MAX)

@@ -173,7 +173,9 @@ impl FileConnection {
             self.jobs.send(job).await.map_err(closed)?;
             result.await.map_err(closed)?
         };
-        bounded(CALL_TIMEOUT, Box::pin(call)).await
+        let result = bounded(CALL_TIMEOUT, Box::pin(call)).await;
+        let why = "only a replicated database can publish events, and this one is a local file";
+        result.map_err(|error| replica::explain_missing_table(error, why))
     }
 }
 

@@ -6,7 +6,7 @@ use super::model::Policy;
 use ahash::{AHashMap, RandomState};
 use euston_api::labels::NAMESPACE_NAME;
 use parking_lot::RwLock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -125,6 +125,13 @@ impl PolicyIndex {
     pub fn limits_egress(&self, from: &Peer) -> bool {
         let Peer::Pod(pod) = from else { return false };
         self.of(pod).any(|policy| policy.limits_egress())
+    }
+
+    /// Up to `limit` values with which a namespace's policies compare a label of pods. They treat all other values alike.
+    pub(super) fn values_of(&self, namespace: &str, label: &str, limit: usize) -> BTreeSet<String> {
+        let policies = self.policies.get(namespace).into_iter().flatten();
+        let values = BTreeSet::from_iter(policies.flat_map(|(_, policy)| policy.values_of(label)));
+        values.into_iter().take(limit).map(str::to_owned).collect()
     }
 
     /// Whether the namespace of either peer has any policy, regardless of labels.

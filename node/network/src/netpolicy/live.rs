@@ -199,6 +199,29 @@ impl NetPolicies {
         self.known.load(Ordering::Acquire) && self.index.load().decide(flow).is_ok()
     }
 
+    /// Decides the flows within a namespace that differ only in a label of their destination. Returns whether a value is
+    /// allowed, and the values with the opposite decision. `flow` is `None` for a value that cannot occur.
+    pub(crate) fn allows_by_label(
+        &self,
+        namespace: &str,
+        label: &str,
+        flow: impl Fn(&str) -> Option<Flow>,
+    ) -> (bool, Vec<String>) {
+        /// If the policies name this many, further values are denied.
+        const VALUES_MAX: usize = 256;
+        /// No selector can have it.
+        const UNNAMED: &str = ":";
+        let (is_known, index) = (self.known.load(Ordering::Acquire), self.index.load());
+        let allows =
+            |value: &str| is_known && flow(value).is_some_and(|flow| index.decide(&flow).is_ok());
+        let named = index.values_of(namespace, label, VALUES_MAX);
+        let is_allowed = named.len() < VALUES_MAX && allows(UNNAMED);
+        let exceptions = named
+            .into_iter()
+            .filter(|value| allows(value) != is_allowed);
+        (is_allowed, exceptions.collect())
+    }
+
     /// Subscribes to changes that may forbid an allowed flow.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()

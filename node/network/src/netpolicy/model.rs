@@ -120,6 +120,23 @@ impl Policy {
         *self.namespace == *pod.namespace && self.selector.matches(&pod.labels())
     }
 
+    /// The values with which its pod selectors compare a label.
+    pub(super) fn values_of<'a>(&'a self, label: &'a str) -> impl Iterator<Item = &'a str> {
+        let rules = self.ingress.iter().chain(&self.egress).flatten();
+        let peers = rules
+            .flat_map(|rule| &rule.who)
+            .filter_map(|peer| match peer {
+                PeerSelector::Pods { pods, .. } => Some(pods),
+                PeerSelector::Block { .. } => None,
+            });
+        let requirements = peers
+            .chain([&self.selector])
+            .flat_map(LabelSelector::requirements);
+        requirements
+            .filter(move |one| one.key() == label)
+            .flat_map(|one| one.values())
+    }
+
     pub(super) fn limits_ingress(&self) -> bool {
         self.ingress.is_some()
     }

@@ -1,9 +1,9 @@
-//! The sending side of an event delivery.
+//! The sending side of an event delivery, and the right to publish.
 
 use super::PodNet;
 use crate::body::{Body, full};
 use crate::broker::EventSender;
-use crate::caller::SendOptions;
+use crate::caller::{Caller, SendOptions};
 use crate::error::SendError;
 use crate::event::{EVENT_WAIT_MAX, EventOutcome, EventRole, set_options};
 use crate::extensions::Held;
@@ -36,6 +36,15 @@ async fn identify(request: &mut Request<Body>) -> Result<u64, SendError> {
 }
 
 impl PodNet {
+    /// Whether NetworkPolicies let a pod publish to the Brokers of its namespace, and the Brokers with the opposite decision.
+    ///
+    /// # Errors
+    /// Why it may not publish at all.
+    #[doc(hidden)]
+    pub fn allowed_brokers(&self, caller: &Caller) -> Result<(bool, Vec<String>), &'static str> {
+        self.brokers.allowed(&self.policies().peer(caller.ip))
+    }
+
     /// As [`Self::send_event`], with a timeout that begins when the handler starts.
     #[doc(hidden)]
     pub async fn deliver_event(

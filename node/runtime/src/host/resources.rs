@@ -6,7 +6,7 @@ use crate::host::bucket_client::Calls;
 use crate::host::keyvalue;
 use crate::host::messaging::{self, PodMessaging};
 use crate::host::outbound::Outbound;
-use crate::host::sqlite::ReplicatedSqlite;
+use crate::host::sqlite::{ReplicatedSqlite, broker_access};
 use euston_data::names::Bindings;
 use euston_data::{DataLog, Name};
 use euston_data_node::Manager;
@@ -135,6 +135,7 @@ impl PodResources<'_> {
                     manager: self.replicated_sqlite.clone(),
                     name,
                     permission: self.network.permission.clone(),
+                    brokers: broker_access(&self.network, &*allow),
                 };
                 services.insert(label.to_owned(), Arc::new(service));
             } else {

@@ -8,9 +8,11 @@ mod shipper;
 pub(crate) use closed::ClosedCopy;
 pub(crate) use demand::Origin;
 
+use crate::events::{self, Producer};
 use crate::retry::Servers;
 use bytes::Bytes;
 use demand::Demand;
+use euston_data::Name;
 use euston_data::log::{Call, Commit, Confirm, Extent, Ownership, READ_LEASE};
 use euston_databases::sqlite::replica::{
     Cause, FILE, Failure, Pinned, Replica, Response, SessionPool, State, Work,
@@ -39,12 +41,14 @@ pub(crate) struct Grant {
     /// Identifies the servers' file. Empty from an earlier release.
     pub(crate) file: Bytes,
     pub(crate) bytes_max: u64,
+    pub(crate) event_room: Option<u64>,
     /// When it was sent, as time since boot.
     pub(crate) sent_at: Duration,
 }
 
 pub(crate) struct Owned {
     pub(crate) replica: Arc<Replica>,
+    pub(crate) name: Name,
     pub(crate) namespace: Tenant,
     caller_token: Bytes,
     demand: Mutex<Demand>,
@@ -72,7 +76,7 @@ pub(crate) struct Replicator {
 impl Owned {
     pub(crate) async fn call(
         self: &Arc<Self>,
-        origin: Origin,
+        (origin, producer): (Origin, Arc<Producer>),
         work: &Arc<Work>,
         state: &State,
         session: Option<Pinned>,
@@ -83,7 +87,10 @@ impl Owned {
             demand.record(origin, Instant::now());
         }
         self.called.notify_one();
-        let response = self.replica.call(work, state, session, limits).await?;
+        let response = self
+            .replica
+            .call_as(Some(producer), work, state, session, limits)
+            .await?;
         Ok(response.map_session(|pinned| LocalSession {
             owned: Arc::downgrade(self),
             pinned,
@@ -152,10 +159,12 @@ impl Replicator {
             Error::Full => Cause::Full,
             error => Cause::Failed(error.to_string()),
         })?;
+        replica.set_event_room(grant.event_room);
         replica.confirm(sent_at, grant.bytes_max);
         let replicator = Self {
             owned: Arc::new(Owned {
                 replica,
+                name: servers.name.clone(),
                 namespace: Tenant::namespace(servers.name.namespace()),
                 caller_token: ownership.caller_token.clone(),
                 demand: Mutex::new(Demand::new(Instant::now())),
@@ -177,6 +186,7 @@ impl Replicator {
                 }],
                 ..Commit::default()
             };
+            replicator.owned.size.store(commit.size, Ordering::Relaxed);
             let mut shipper = replicator.shipper();
             let committed = shipper.commit(commit, Duration::ZERO).await;
             committed.map_err(|stopped| stopped.cause)?;
@@ -229,7 +239,10 @@ impl Replicator {
                 .call_within(limit, Call::Confirm(Confirm { token }))
                 .await
             {
-                Ok(reply) => replica.confirm(sent_at, reply.bytes_max),
+                Ok(reply) => {
+                    replica.set_event_room(events::room(&reply));
+                    replica.confirm(sent_at, reply.bytes_max);
+                }
                 Err(failed) if is_needed || failed.cause() == Cause::Moved => {
                     return failed.cause();
                 }

@@ -1,11 +1,13 @@
 //! Sends a replica's commits to the servers. All that have accumulated during one call share the next.
 
 use super::{disk_failure, on_disk};
+use crate::events;
 use crate::retry::Servers;
 use bytes::Bytes;
 use euston_data::journal;
 use euston_data::log::{Append, BeginUpload, CHUNK_BYTES, Call, Commit, EXTENTS_MAX, Extent};
-use euston_databases::sqlite::replica::{Batch, Cause, Page, Replica, Wal};
+use euston_databases::sqlite::replica::{Batch, Cause, Changes, Page, Replica, Wal};
+use euston_events::outbox::EXTENT_OFFSET;
 use euston_platform::clock;
 use prometheus::Histogram;
 use std::io;
@@ -60,9 +62,10 @@ impl Shipper {
                 batch = self.replica.next_batch() => batch,
             };
             let Some(batch) = batch else { return };
-            if batch.frames() > 0 {
+            let events = self.replica.batch_events();
+            if batch.frames() > 0 || !events.is_empty() {
                 let began = Instant::now();
-                match self.ship(batch).await {
+                match self.ship(batch, events, size.load(Ordering::Relaxed)).await {
                     Ok(bytes) => size.store(bytes, Ordering::Relaxed),
                     Err(stopped) => return self.stop(stopped),
                 }
@@ -82,23 +85,34 @@ impl Shipper {
         }
     }
 
-    /// Returns the size of the database.
-    async fn ship(&mut self, batch: Batch) -> Result<u64, Stopped> {
+    /// Returns the size of the database, which has `size` before.
+    async fn ship(&mut self, batch: Batch, events: Vec<u8>, size: u64) -> Result<u64, Stopped> {
         let page_bytes = self.replica.wal().page_bytes();
         let is_small = batch.frames() as usize * page_bytes <= INLINE_BYTES_MAX;
-        let changes = self.read(is_small, move |wal| wal.scan(&batch)).await?;
-        let (size, pages) = (changes.size, changes.pages);
+        let Changes { size, pages } = match batch.frames() {
+            0 => Changes {
+                size,
+                pages: Vec::new(),
+            },
+            _ => self.read(is_small, move |wal| wal.scan(&batch)).await?,
+        };
         let mut commit = Commit {
             size,
             ..Commit::default()
         };
         let mut extra_time = Duration::ZERO;
-        if pages.len() <= EXTENTS_MAX && pages.len() * page_bytes <= CHUNK_BYTES {
+        if pages.len() <= EXTENTS_MAX && pages.len() * page_bytes + events.len() <= CHUNK_BYTES {
             commit.extents = self.read(is_small, move |wal| extents(wal, &pages)).await?;
         } else {
             let began = Instant::now();
             commit.upload = self.upload(&pages).await?;
             extra_time = began.elapsed() * APPLY_FACTOR;
+        }
+        if !events.is_empty() {
+            commit.extents.push(Extent {
+                offset: EXTENT_OFFSET,
+                data: events.into(),
+            });
         }
         self.commit(commit, extra_time).await?;
         Ok(size)
@@ -122,6 +136,7 @@ impl Shipper {
             is_uncertain: failed.is_uncertain,
         })?;
         self.version += 1;
+        self.replica.set_event_room(events::room(&reply));
         self.replica.confirm(sent_at, reply.bytes_max);
         Ok(())
     }

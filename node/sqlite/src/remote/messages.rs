@@ -1,5 +1,6 @@
 //! The messages on a link, and their conversions.
 
+use crate::events::BrokerAccess;
 use bytes::Bytes;
 use euston_databases::sqlite::replica::{self, Failure, Response, Work};
 use euston_databases::sqlite::{self, Counters, Rows};
@@ -39,6 +40,9 @@ pub(crate) struct Call {
     parameters: Row,
     #[prost(string, repeated, tag = "8")]
     scripts: Vec<String>,
+    /// `None` from an earlier release.
+    #[prost(message, optional, tag = "20")]
+    pub(crate) access: Option<BrokerAccess>,
 }
 
 /// From the owner to the caller.

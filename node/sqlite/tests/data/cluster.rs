@@ -44,6 +44,8 @@ pub struct Faults {
     pub lose_every: AtomicU64,
     /// While it is locked, commits wait.
     pub hold: tokio::sync::Mutex<()>,
+    /// Replies are those of servers that cannot store events.
+    pub is_outdated: AtomicBool,
     pub commits: AtomicU64,
     pub uploads: AtomicU64,
     pub downloads: AtomicU64,
@@ -91,6 +93,7 @@ impl Cluster {
             is_cut_off: false.into(),
             lose_every: 0.into(),
             hold: tokio::sync::Mutex::default(),
+            is_outdated: false.into(),
             commits: 0.into(),
             uploads: 0.into(),
             downloads: 0.into(),
@@ -219,7 +222,12 @@ impl DataLog for Faults {
                 .fetch_add((!commit.upload.is_empty()).into(), SeqCst);
             drop(self.hold.lock().await);
         }
-        let reply = self.log.call(name, call).await;
+        let mut reply = self.log.call(name, call).await;
+        if self.is_outdated.load(SeqCst)
+            && let Ok(reply) = &mut reply
+        {
+            reply.info = None;
+        }
         match is_lost {
             true => Err(euston_data::Error::Unknown("the reply was lost".into())),
             false => reply,

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 mod cluster;
+mod events;
 mod failures;
 mod growth;
 mod readers;

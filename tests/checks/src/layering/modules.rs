@@ -314,7 +314,7 @@ fn the_database_owner_imports_only_lower_layers() {
             &["connection", "serve"],
             &["routes"],
             &["owner", "remote"],
-            &["retry"],
+            &["retry", "events"],
             &["budget", "config", "metrics"],
         ],
     );

@@ -116,11 +116,53 @@ fn before_a_stop_only_short_deliveries_start() {
     assert!(world.deliveries.len() == 1 && !world.engine.has_long_flights());
 }
 
+fn refuse(world: &mut World, status: u32, seconds: u64) {
+    let id = world.deliveries.remove(0).id;
+    let result = Delivered {
+        id,
+        status,
+        ..Default::default()
+    };
+    world.engine.delivered(LINK, result, Some(seconds * 1000));
+}
+
+#[test]
+fn the_retry_after_of_one_event_delays_only_that_event() {
+    for status in [429, 503] {
+        let mut world = World::new(u64::MAX, vec![("a", any())]);
+        world.publish(event(0, "t", 1)).unwrap();
+        for seconds in [3, 3600] {
+            refuse(&mut world, status, seconds);
+            (0..5).for_each(|_| world.wait(SECOND));
+        }
+        for n in 1..=10 {
+            world.publish(event(n, "t", 1)).unwrap();
+        }
+        let delivered: usize = (0..10).map(|_| world.respond_to_all(202).len()).sum();
+        assert_eq!((delivered, world.counts("a")), (10, (1, 0)));
+    }
+}
+
+#[test]
+fn a_trigger_that_waits_for_retry_after_still_tries_a_new_event() {
+    let mut world = World::new(u64::MAX, vec![("a", any())]);
+    for n in 0..3 {
+        world.publish(event(n, "t", 1)).unwrap();
+        refuse(&mut world, 429, 3600);
+        world.wait(3 * SECOND);
+    }
+    world.publish(event(3, "t", 1)).unwrap();
+    world.wait(26 * SECOND);
+    assert!(world.deliveries.is_empty());
+    world.wait(SECOND);
+    assert_eq!(number(&world.deliveries[0].event), 3);
+}
+
 #[test]
 fn a_long_retry_after_is_reported_and_ends_with_a_pause_or_a_purge() {
     for is_purge in [false, true] {
         let mut world = World::new(u64::MAX, vec![("a", any())]);
-        for n in 0..2 {
+        for n in 4..7 {
             world.publish(event(n, "t", 1)).unwrap();
             let id = world.deliveries.remove(0).id;
             world.engine.delivered(

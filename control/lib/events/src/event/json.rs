@@ -71,6 +71,23 @@ impl Event {
         wrapper
     }
 
+    /// Adds the members of a JSON object, without validating the result. `null` stands for no object, and for no member.
+    pub(crate) fn add_attributes(&mut self, json: &str) -> Result<(), InvalidEvent> {
+        let members: Option<BTreeMap<String, &RawValue>> =
+            serde_json::from_str(json).map_err(|_| invalid!("attributes must be a JSON object"))?;
+        for (name, value) in members
+            .into_iter()
+            .flatten()
+            .filter(|(_, value)| !is_null(value))
+        {
+            if self.get(&name).is_some() {
+                return Err(invalid!("attributes must not contain {name}"));
+            }
+            self.set(&name, attribute(&name, value)?);
+        }
+        Ok(())
+    }
+
     fn data_as_json(&self) -> Option<String> {
         let (type_, text) = (
             self.get(DATA_CONTENT_TYPE)?,

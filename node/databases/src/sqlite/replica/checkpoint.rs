@@ -26,7 +26,11 @@ const LIMIT_BYTES_MAX: u64 = 1 << 30;
 const DISK_DIVISOR: u64 = 8;
 
 /// For a session with the writer lock and no transaction. Returns the number of its commit, if it made one.
-pub(super) fn settle(replica: &Replica, database: &Database) -> Result<Option<u64>, Error> {
+pub(super) fn settle(
+    replica: &Replica,
+    database: &Database,
+    events: &[u8],
+) -> Result<Option<u64>, Error> {
     let (wal, readers) = (replica.wal(), &replica.readers);
     let end =
         checkpoint(database, CheckpointMode::NOOP).and_then(|frames| Ok(wal.position(frames)?));
@@ -35,7 +39,10 @@ pub(super) fn settle(replica: &Replica, database: &Database) -> Result<Option<u6
         let why = format!("cannot read the WAL of the database's owner: {error}");
         replica.close(Cause::Failed(why));
     })?;
-    let commit = replica.settle(end);
+    let commit = replica.settle(end, events);
+    if !events.is_empty() && replica.output.lock().events.is_congested() {
+        replica.wait_until_durable();
+    }
 
     let incomplete = &replica.checkpointed_frames;
     let grown = end.frames().checked_sub(incomplete.load(Ordering::Relaxed));
@@ -84,7 +91,7 @@ fn restart(replica: &Replica, database: &Database) -> bool {
     let frames = checkpoint(database, mode);
     database.throttle.lock().lock_timeout = timeout;
     if frames == Ok(0) {
-        replica.settle(Position::default());
+        replica.settle(Position::default(), &[]);
     }
     frames.is_ok()
 }

@@ -5,7 +5,7 @@ use super::input::WriterLock;
 use super::readers::{Reader, Session};
 use super::rules::Deferred;
 use super::session::Hooks;
-use super::{checkpoint, counters, text};
+use super::{checkpoint, counters, events, text};
 use crate::sqlite::database::Database;
 use crate::sqlite::{Rows, Value};
 use crate::{Charge, Error};
@@ -73,7 +73,7 @@ impl<'a> Executor<'a> {
     ) -> Result<Rows, Error> {
         let deferred = self.hooks.rules.lock().deferred.take();
         if let Some(deferred) = deferred.filter(|_| statement.is_explain() == 0) {
-            self.perform(deferred)?;
+            self.perform(deferred, sql)?;
         }
         let (connection, is_query_only) = (&self.database.connection, self.is_query_only());
         let is_write = !is_query_only && !statement.readonly();
@@ -183,7 +183,8 @@ impl<'a> Executor<'a> {
     }
 
     fn settle(&mut self) -> Result<(), Error> {
-        let commit = checkpoint::settle(self.replica, self.database)?;
+        let events = std::mem::take(&mut self.hooks.events.lock().buffer.committed);
+        let commit = checkpoint::settle(self.replica, self.database, &events)?;
         self.commit = self.commit.or(commit);
         Ok(())
     }
@@ -199,8 +200,9 @@ impl<'a> Executor<'a> {
         self.end_statement(false)
     }
 
-    fn perform(&mut self, statement: Deferred) -> Result<(), Error> {
+    fn perform(&mut self, statement: Deferred, text: &str) -> Result<(), Error> {
         let sql = match (statement, self.is_in_savepoint) {
+            (Deferred::CreateEvents, _) => return self.check_event_table(text),
             (Deferred::PageSize(bytes), _) => return self.check_page_size(bytes),
             (Deferred::AutoVacuum(is_on), _) => return self.apply_auto_vacuum(is_on),
             // As in SQLite, it has no effect inside the script's transaction.
@@ -222,6 +224,17 @@ impl<'a> Executor<'a> {
         };
         self.is_in_savepoint = statement == Deferred::Begin;
         self.execute_trusted(sql)
+    }
+
+    /// An ORM's migration would hide the virtual table, and its inserts would then publish nothing.
+    fn check_event_table(&self, sql: &str) -> Result<(), Error> {
+        let stored =
+            "SELECT count(*) FROM sqlite_schema WHERE name = 'euston_events' COLLATE NOCASE";
+        if !events::has_event_columns(sql) || self.number(stored)? > 0 {
+            return Ok(());
+        }
+        let why = "euston_events is built in, and a table of that name would store events instead of publishing them: leave it out of migrations, or, for an ordinary table, create it under another name and rename it";
+        Err(Error::Query(why.into()))
     }
 
     /// WAL mode fixes the page size. On a database with content, the pragma has no effect in any mode.

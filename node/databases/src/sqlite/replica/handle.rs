@@ -1,5 +1,6 @@
 //! A replica's state, and how it is opened, called and closed.
 
+use super::events::{Outgoing, Publisher};
 use super::gate::{Cause, Gate};
 use super::input::{Input, Job, Pinned};
 use super::output::Output;
@@ -100,6 +101,7 @@ impl Replica {
             output: Mutex::new(Output {
                 gate: Gate::new(lease, confirmed),
                 held: Vec::new(),
+                events: Outgoing::default(),
             }),
             readers: Readers::default(),
             is_closed: Arc::default(),
@@ -174,9 +176,24 @@ impl Replica {
         session: Option<Pinned>,
         limits: &Arc<dyn Limits>,
     ) -> Result<Response, Failure> {
+        self.call_as(None, work, state, session, limits).await
+    }
+
+    /// As [`Self::call`]. Inserts into `euston_events` fail without a `publisher`.
+    #[doc(hidden)]
+    pub async fn call_as(
+        self: &Arc<Self>,
+        publisher: Option<Arc<dyn Publisher>>,
+        work: &Arc<Work>,
+        state: &State,
+        session: Option<Pinned>,
+        limits: &Arc<dyn Limits>,
+    ) -> Result<Response, Failure> {
         let _in_use = self.enter();
         let (is_new, bytes_max) = (session.is_none(), self.bytes_max());
-        let response = self.attempt(work, state, session, limits).await?;
+        let response = self
+            .attempt(publisher, work, state, session, limits)
+            .await?;
         // That failure waits for a confirmation, which has the current limit.
         let was_limited =
             matches!(response.result, Err(Error::Full)) && self.bytes_max() > bytes_max;
@@ -188,6 +205,7 @@ impl Replica {
 
     async fn attempt(
         self: &Arc<Self>,
+        publisher: Option<Arc<dyn Publisher>>,
         work: &Arc<Work>,
         state: &State,
         session: Option<Pinned>,
@@ -209,6 +227,7 @@ impl Replica {
             work: work.clone(),
             state: state.clone(),
             limits: limits.clone(),
+            publisher,
             caller: Arc::downgrade(&caller),
             pinned: session,
             lock: None,

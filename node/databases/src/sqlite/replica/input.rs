@@ -2,6 +2,7 @@
 //!
 //! Dropping a [`Job`], a [`Pinned`] or a [`WriterLock`] takes a mutex of the replica, so none is dropped while one is held.
 
+use super::events::Publisher;
 use super::handle::Replica;
 use super::output::Responder;
 use super::{Cause, State, Work, session};
@@ -38,6 +39,7 @@ pub(super) struct Job {
     pub(super) work: Arc<Work>,
     pub(super) state: State,
     pub(super) limits: Arc<dyn Limits>,
+    pub(super) publisher: Option<Arc<dyn Publisher>>,
     /// Alive while the caller waits.
     pub(super) caller: Weak<Charge>,
     pub(super) pinned: Option<Pinned>,

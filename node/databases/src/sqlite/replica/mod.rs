@@ -11,12 +11,15 @@
 //! | `input`, `output` | Jobs and the writer lock; commits and results that wait for the servers |
 //! | `session`, `runner`, `scripts`, `executor` | A session's thread; its jobs; scripts; single statements |
 //! | `checkpoint`, `readers` | The size of the WAL; the readers that keep it from starting again |
+//! | `event_table`, `events` | The virtual table `euston_events`; the events of transactions |
 //! | `gate` | When a result may be released |
 //! | `wal`, `file` | The pages of commits; preparing the file |
 //! | `rules`, `text`, `counters` | Allowed pragmas and connection state; SQL keywords; `changes()` |
 
 mod checkpoint;
 mod counters;
+mod event_table;
+mod events;
 mod executor;
 mod file;
 mod gate;
@@ -31,6 +34,8 @@ mod session;
 mod text;
 mod wal;
 
+#[doc(hidden)]
+pub use events::{EventRow, Publisher, explain_missing_table};
 pub use file::FILE;
 pub use gate::{Batch, Cause};
 pub use handle::{Replica, SessionPool};

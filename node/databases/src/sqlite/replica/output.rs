@@ -1,5 +1,6 @@
 //! Drives the gate: sessions report commits and leave their results, and the servers' replies release them.
 
+use super::events::Outgoing;
 use super::gate::{Batch, Cause, Gate, Ticket};
 use super::handle::Replica;
 use super::input::Job;
@@ -14,6 +15,7 @@ use tokio::sync::oneshot;
 pub(super) struct Output {
     pub(super) gate: Gate,
     pub(super) held: Vec<(Ticket, Response, Responder)>,
+    pub(super) events: Outgoing,
 }
 
 pub(super) type Responder = oneshot::Sender<Result<Response, Failure>>;
@@ -23,8 +25,11 @@ impl Replica {
     pub async fn next_batch(&self) -> Option<Batch> {
         loop {
             {
-                let gate = &mut self.output.lock().gate;
+                let Output { gate, events, .. } = &mut *self.output.lock();
                 let batch = gate.next_batch();
+                if batch.is_some() {
+                    events.sending = std::mem::take(&mut events.unsent);
+                }
                 if batch.is_some() || gate.cause().is_some() {
                     return batch;
                 }
@@ -33,8 +38,21 @@ impl Replica {
         }
     }
 
+    /// The events of the current batch, which may have no frames.
+    #[doc(hidden)]
+    pub fn batch_events(&self) -> Vec<u8> {
+        self.output.lock().events.sending.clone()
+    }
+
+    /// Records how many bytes of events the servers accept; `None` if they cannot store events.
+    #[doc(hidden)]
+    pub fn set_event_room(&self, bytes: Option<u64>) {
+        self.output.lock().events.room = bytes;
+    }
+
     /// Records that the servers have a batch.
     pub fn make_durable(&self, batch: Batch) {
+        self.output.lock().events.sending = Vec::new();
         self.update(|gate| gate.make_durable(batch));
     }
 
@@ -63,7 +81,7 @@ impl Replica {
     /// Changes the gate, and sends the results that no longer wait.
     pub(super) fn update(&self, change: impl FnOnce(&mut Gate)) {
         let mut output = self.output.lock();
-        let Output { gate, held } = &mut *output;
+        let Output { gate, held, .. } = &mut *output;
         change(gate);
         let decided = held.extract_if(.., |(ticket, ..)| gate.verdict(*ticket).is_some());
         let decided = decided.filter_map(|(ticket, response, responder)| {
@@ -98,10 +116,12 @@ impl Replica {
         }
     }
 
-    /// See [`Gate::settle`].
-    pub(super) fn settle(&self, end: Position) -> Option<u64> {
-        let gate = &mut self.output.lock().gate;
-        let commit = gate.settle(end);
+    /// See [`Gate::settle`]. A statement that has committed events counts as a change.
+    pub(super) fn settle(&self, end: Position, committed: &[u8]) -> Option<u64> {
+        let Output { gate, events, .. } = &mut *self.output.lock();
+        let with_events = (!committed.is_empty()).then(|| gate.begin());
+        let commit = gate.settle(end).or(with_events);
+        events.unsent.extend_from_slice(committed);
         if !gate.is_durable() {
             self.has_batch.notify_one();
         }

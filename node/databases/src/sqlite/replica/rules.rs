@@ -1,5 +1,6 @@
 //! What SQL may do in a replica, beyond `policy`, and which state it leaves in its connection.
 
+use super::events;
 use crate::sqlite::script::is_any;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization, TransactionOperation};
 
@@ -33,6 +34,8 @@ pub(super) enum Deferred {
     Begin,
     Commit,
     Rollback,
+    /// `CREATE TABLE euston_events`, which the session only checks.
+    CreateEvents,
     ForeignKeys(bool),
     AutoVacuum(bool),
     PageSize(usize),
@@ -64,6 +67,11 @@ impl Rules {
     pub(super) fn decide(&mut self, action: AuthAction<'_>) -> Option<Authorization> {
         match action {
             _ if self.is_trusted => Some(Authorization::Allow),
+            // SQLite would refuse `DROP TABLE IF EXISTS`.
+            AuthAction::DropVtable {
+                module_name: events::TABLE,
+                ..
+            } => Some(Authorization::Ignore),
             AuthAction::Transaction { operation } if self.is_in_scripts => {
                 self.deferred = Some(match operation {
                     TransactionOperation::Begin => Deferred::Begin,
@@ -114,6 +122,9 @@ impl Rules {
             // Creating a temporary object inserts into the schema of `temp`.
             AuthAction::Insert { .. } => {
                 self.has_temporary |= context.database_name == Some("temp")
+            }
+            AuthAction::CreateTable { table_name } if is_any(table_name, &[events::TABLE]) => {
+                self.deferred = Some(Deferred::CreateEvents)
             }
             // `VACUUM` attaches a database while it runs.
             AuthAction::Attach { .. } => self.has_temporary |= !self.is_running,

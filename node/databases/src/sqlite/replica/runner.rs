@@ -52,6 +52,7 @@ impl<'a> Runner<'a> {
         let (database, mut state) = (self.database(), job.state.clone());
         let connection = &database.connection;
         (self.executor.caller, self.executor.commit) = (job.caller.clone(), None);
+        self.executor.hooks.events.lock().publisher = job.publisher.take();
         if job.lock.is_some() {
             *self.executor.lock = job.lock.take();
         }
@@ -68,6 +69,7 @@ impl<'a> Runner<'a> {
             Work::Sql(sql, parameters) => self.execute(sql, parameters),
             Work::Scripts(all) => scripts::run(&mut self.executor, all),
         });
+        self.executor.hooks.events.lock().publisher = None;
         let may_continue = is_restored
             && matches!(*job.work, Work::Sql(..))
             && (connection.is_autocommit()

@@ -1,5 +1,6 @@
 //! A session's thread: it runs jobs, and after each decides whether it stays with the connection, serves others or closes.
 
+use super::event_table::{self, Events};
 use super::executor::Executor;
 use super::handle::Replica;
 use super::input::{Job, Pinned};
@@ -31,6 +32,7 @@ const PRAGMAS: &str = "PRAGMA synchronous = OFF; PRAGMA wal_autocheckpoint = 0; 
 #[derive(Default)]
 pub(super) struct Hooks {
     pub(super) rules: Mutex<Rules>,
+    pub(super) events: Arc<Mutex<Events>>,
     pub(super) has_lock: AtomicBool,
     /// A statement that SQLite calls read-only tried to commit without the writer lock, and was rolled back.
     pub(super) lacked_lock: AtomicBool,
@@ -89,7 +91,11 @@ fn open(replica: &Arc<Replica>, hooks: &Arc<Hooks>, job: &Job) -> Result<Databas
     throttle.lock().caller = job.caller.clone();
     let connection = &mut database.connection;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
-    if !counters::install(connection) {
+    let sender = replica.clone();
+    let admit = Box::new(move |bytes| sender.output.lock().events.admit(bytes));
+    if !counters::install(connection)
+        || !event_table::install(connection, hooks.events.clone(), admit)
+    {
         return Err(Error::Memory("out of memory".into()));
     }
     let (shared, replica) = (hooks.clone(), replica.clone());
