@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from ._backend import EustonError, Rows, Value, use
+from ._outbox import Outbox
 
 
 def reset(migrations: str | os.PathLike[str] | None = "migrations") -> Local:
@@ -20,9 +21,9 @@ def reset(migrations: str | os.PathLike[str] | None = "migrations") -> Local:
     local = Local()
     if migrations is not None:
         files = [path for path in Path(migrations).iterdir() if path.suffix == ".sql" and not path.name.endswith(".down.sql")]
-        with contextlib.closing(local.session("default").connection) as connection:
+        with contextlib.closing(local.session("default")) as session:
             for path in sorted(files, key=lambda path: [int(number) for number in re.findall(r"\d+", path.name)]):
-                connection.executescript(path.read_text(encoding="utf-8"))
+                session.execute_script(path.read_text(encoding="utf-8"))
     use(local)
     return local
 
@@ -32,10 +33,11 @@ class Local:
         # The published CloudEvents, with keys such as "type" and "data".
         self.events: list[dict[str, Any]] = []
         self._buckets: dict[str, LocalBucket] = {}
+        self._outboxes: dict[str, Outbox] = {}
         self._directory = tempfile.TemporaryDirectory()
 
     def session(self, label: str) -> LocalSession:
-        return LocalSession(Path(self._directory.name, f"{label}.db"))
+        return LocalSession(Path(self._directory.name, f"{label}.db"), self._outboxes.setdefault(label, Outbox(label, self.events)))
 
     def bucket(self, name: str) -> LocalBucket:
         return self._buckets.setdefault(name, LocalBucket())
@@ -45,14 +47,23 @@ class Local:
 
 
 class LocalSession:
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, outbox: Outbox) -> None:
+        self._outbox = outbox
         self.connection = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
         # As in the node.
         self.connection.execute("PRAGMA foreign_keys = ON")
 
     def execute(self, sql: str, parameters: Sequence[Value]) -> Rows:
+        self._outbox.prepare(self.connection, sql)
         cursor = self.connection.execute(sql, parameters)
-        return [column[0] for column in cursor.description or ()], cursor.fetchall()
+        rows = cursor.fetchall()
+        self._outbox.collect(self.connection)
+        return [column[0] for column in cursor.description or ()], rows
+
+    def execute_script(self, script: str) -> None:
+        self._outbox.prepare(self.connection, script)
+        self.connection.executescript(script)
+        self._outbox.collect(self.connection)
 
     def counters(self) -> tuple[int, int]:
         changes, row = self.connection.execute("SELECT changes(), last_insert_rowid()").fetchone()

@@ -36,3 +36,12 @@ test("values and events are kept", async () => {
   await publish("order.placed", { id: 1 }, { source: "/shop" });
   assert.deepEqual(published.map(({ type, source, data }) => [type, source, data]), [["order.placed", "/shop", { id: 1 }]]);
 });
+
+test("an inserted event is published when its transaction commits", () => {
+  const insert = (type) => db.run("INSERT INTO euston_events (type, data, attributes) VALUES (?, json_object('id', 1), json_object('subject', 's'))", type);
+  published.length = 0;
+  assert.throws(() => db.transaction(() => (insert("lost"), insert(null))), /type must not be empty/);
+  db.transaction(() => (insert("kept"), assert.deepEqual(published, [])));
+  assert.deepEqual(db.query("SELECT * FROM euston_events"), []);
+  assert.deepEqual(published.map(({ type, subject, data }) => [type, subject, data]), [["kept", "s", { id: 1 }]]);
+});
