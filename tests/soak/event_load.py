@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import orders
 from applications import create
 from cluster import GUESTS, REQUEST_ERRORS, Cluster, wait_for
 from network import CLIENT, address
@@ -21,6 +22,7 @@ BROKER_URL = f"http://broker-ingress.knative-eventing.svc.cluster.local/{NAMESPA
 # that every fault meets a backlog.
 TRIGGERS = {"direct": "sink", "worker": "worker", "held": "sink"}
 PUBLISHERS, PAUSE = 3, 0.2
+CLIENTS = PUBLISHERS + orders.WRITERS
 
 
 class Events:
@@ -32,10 +34,13 @@ class Events:
         self._accepted: set[str] = set()
         self._delivered: dict[str, Counter[str]] = {name: Counter() for name in [*TRIGGERS, NAME]}
         self._is_checking = False
-        self._publishers = threading.Semaphore(PUBLISHERS)
+        self._publishers = threading.Semaphore(CLIENTS)
         self._deploy(self._serve())
         self.releases = Releases(cluster, NAMESPACE)
+        self.orders = orders.Orders(cluster, NAMESPACE)
         self.check()
+        for _ in range(orders.WRITERS):
+            threading.Thread(target=self.orders.run, args=[self._publishers], daemon=True).start()
         for publish in [self._publish_from_pod] * (PUBLISHERS - 1) + [self._publish_to_api]:
             threading.Thread(target=self._run, args=[publish], daemon=True).start()
 
@@ -51,12 +56,12 @@ class Events:
     @contextmanager
     def paused(self) -> Iterator[None]:
         """No event is in flight within this context."""
-        for _ in range(PUBLISHERS):
+        for _ in range(CLIENTS):
             self._publishers.acquire()
         try:
             yield
         finally:
-            self._publishers.release(PUBLISHERS)
+            self._publishers.release(CLIENTS)
 
     def roll_back(self, snapshot: set[str]) -> None:
         """Expects only the events from before a backup. Call it while the publishers are paused."""
@@ -82,12 +87,15 @@ class Events:
         self._is_checking = True
         wait_for("delivery of all accepted events", missing)
         self._is_checking = False
+        self.orders.check()
 
     def _receive(self, trigger: str, number: str, data: bytes) -> int:
         if trigger == "held" and not self._is_checking:
             return 503
+        if trigger == orders.NAME:
+            self.orders.receive(int(data))
         # An event with other data counts as lost.
-        if data == f'"{number}"'.encode():
+        elif data == f'"{number}"'.encode():
             with self._lock:
                 self._delivered[trigger][number] += 1
         return 202

@@ -62,6 +62,7 @@ class Runbooks:
     def restore(self) -> list[Machine]:
         """Loses every server's store, and the volumes of both agents."""
         writes, rows, transfers, events = self.load.snapshot(), self.ledger.rows, self.bank.snapshot(), self.events.snapshot()
+        orders = self.events.orders.snapshot()
         saved = json.loads(self.cluster.euston("backup", "save", f"{self.cluster.directory}/backups/", "-o", "json"))
         if [volume["state"] for volume in saved["volumes"]] != ["saved", "saved"]:
             raise Failure(f"the backup is incomplete: {saved['volumes']}")
@@ -72,6 +73,7 @@ class Runbooks:
             self.load.acknowledged, self.ledger.rows = writes, rows
             self.bank.roll_back(transfers)
             self.events.roll_back(events)
+            self.events.orders.roll_back(orders)
         agents = [machine for machine in self.cluster.machines if not machine.is_server]
         for agent in agents:
             shutil.rmtree(agent.directory / "nodes" / agent.name / "volumes", ignore_errors=True)

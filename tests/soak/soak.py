@@ -2,7 +2,8 @@
 """Runs three servers and two agents under load and random faults. Needs root, iproute2, pkill, mkfs.ext4, libfaketime and a C compiler.
 
 Fails if an acknowledged write, an accepted event, or retained or live data is lost, a database returns stale or inconsistent rows, a
-StatefulSet pod runs twice, a bare pod is destroyed, a process exits, or the cluster does not recover from a fault or a recovery
+row and its event do not commit together, a StatefulSet pod runs twice,
+a bare pod is destroyed, a process exits, or the cluster does not recover from a fault or a recovery
 procedure, or `euston status` contradicts what applications experience. Reports failed requests and needless pod replacements.
 """
 
@@ -150,7 +151,7 @@ def soak(binary: Path, directory: Path, minutes: float | None, seed: int, only: 
     health = Health(cluster, binary, list(PROBES))
     rounds |= StorageFaults(cluster, health, load, bank, dice).all()
     rounds |= HostFaults(cluster, health, dice).all()
-    rounds |= events.releases.all()
+    rounds |= events.releases.all() | events.orders.all()
     if greedy is not None:
         rounds["greedy"] = greedy.round
     kinds = only or list(rounds)
@@ -195,6 +196,7 @@ def soak(binary: Path, directory: Path, minutes: float | None, seed: int, only: 
     print(f"No row was lost: {({application.name: application.rows for application in applications})}")
     print(f"The bank is consistent, and has all {bank.transfers()} acknowledged transfers; its responses: {dict(bank.responses)}")
     print(f"All {delivered} accepted events were delivered; duplicates: {events.duplicates()}; responses: {dict(events.responses)}")
+    print(events.orders.summary())
     print(health.summary())
     if greedy is not None:
         print(greedy.summary())
