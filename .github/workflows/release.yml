@@ -107,7 +107,6 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --target wasm32-wasip2
       - name: Build the wheels
         run: |
           for project in tests/frameworks/python tests/frameworks/python/native; do

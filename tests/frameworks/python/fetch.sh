@@ -3,7 +3,7 @@
 #
 #   tests/frameworks/python/fetch.sh DIR [--template]
 #
-# The first run compiles pydantic-core and the packages of native/, which needs Perl, make, and Rust with the target wasm32-wasip2.
+# The first run compiles pydantic-core and the packages of native/; docs/guides/python-native.md names the tools.
 # --template leaves out this application and native/, and compiles nothing.
 set -eu
 

@@ -1,4 +1,4 @@
-"""Downloads a file of the package index. pip and uv download a source package only to build it."""
+"""Downloads and verifies a file. pip and uv download a source package only to build it."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from .system import BuildError
 DOWNLOAD_SECONDS_MAX = 120
 
 
-def download(url: str, sha256: str | None, settings: Settings) -> bytes:
+def download(url: str, sha256: str | None, settings: Settings, listed_by: str = "the package index") -> bytes:
     public = urlsplit(url)._replace(netloc=host(url)).geturl()
     if not sha256:
         raise BuildError(f"the package index lists no SHA-256 for {public}, so it cannot be verified")
-    request = urllib.request.Request(public)
+    request = urllib.request.Request(public, headers={"User-Agent": "euston"})
     if login := credentials(url, settings):
         request.add_unredirected_header("Authorization", f"Basic {base64.b64encode(login.encode()).decode()}")
     try:
@@ -32,7 +32,7 @@ def download(url: str, sha256: str | None, settings: Settings) -> bytes:
     except (OSError, http.client.HTTPException) as error:
         raise BuildError(f"cannot download {public}: {error}") from None
     if hashlib.sha256(content).hexdigest() != sha256:
-        raise BuildError(f"{public} does not have the SHA-256 that the package index lists")
+        raise BuildError(f"{public} does not have the SHA-256 that {listed_by} lists")
     return content
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from conftest import Index
 from euston_build import check, packages, requirements
-from euston_build.native import recipes, steps, wheels
+from euston_build.native import conda, recipes, steps, wheels
 from euston_build.system import BuildError
 from euston_build.toolchain import Toolchain
 from test_toolchain import configured, installed, write  # noqa: F401
@@ -110,8 +110,29 @@ def test_a_recipe_lists_what_it_uses_and_its_flags_identify_it(recipe: recipes.R
 
 def test_missing_programs_and_an_unexpected_source_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(conda, "host", lambda: "linux-x86_64-glibc")
+    monkeypatch.setenv("EUSTON_HOST_TOOLS", "0")
+    assert not any(map(steps.missing_tools, recipes.for_packages()))
+    monkeypatch.setenv("EUSTON_HOST_TOOLS", "yes")
+    with pytest.raises(BuildError, match="must be 0 or 1"):
+        conda.locked("rust")
+    monkeypatch.setenv("EUSTON_HOST_TOOLS", "1")
     assert steps.missing_tools(recipes.load("packages", "psycopg2")).startswith("make, perl, Rust")
+    monkeypatch.delenv("EUSTON_HOST_TOOLS")
+    monkeypatch.setattr(conda, "host", lambda: "darwin-arm64-")
+    assert steps.missing_tools(recipes.load("packages", "bcrypt")).startswith("Rust")
     assert not steps.missing_tools(recipes.load("packages", "asyncpg"))
     write(tmp_path / "a.c", "new")
     with pytest.raises(BuildError, match="differs from what the recipe expects"):
         steps.edit(tmp_path, "a.c", "old", "")
+
+
+def test_a_tool_with_another_hash_is_not_installed(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(conda, "host", lambda: "linux-x86_64-glibc")
+    monkeypatch.delenv("EUSTON_HOST_TOOLS", raising=False)
+    monkeypatch.setenv("EUSTON_CACHE", str(home / "cache"))
+    monkeypatch.setenv("EUSTON_CONDA_CHANNEL", (home / "channel").as_uri())
+    write(home / "channel" / next(iter(conda.locked("make"))), "other")
+    with pytest.raises(BuildError, match="does not have the SHA-256 that its lock lists"):
+        conda.program("make")
+    assert not list(home.glob("cache/python/make*"))

@@ -8,26 +8,12 @@ import json
 import os
 import re
 import shutil
-import sys
 import tarfile
 from pathlib import Path
 
-from ..system import BuildError, cached, run, say, temporary_directory
+from ..system import BuildError, cached, say, temporary_directory
 from ..toolchain import COMPONENTIZE_PY, PYTHON
-from . import tools
-
-# componentize-py has no headers. Except for pyconfig.h, they are the same on each platform.
-HEADERS_CHANNEL = "https://conda.anaconda.org/conda-forge"
-HEADERS_PACKAGE = "linux-64/python-3.14.0-h32b2ec7_103_cp314.conda"
-HEADERS_SHA256 = "0b2b29d9de342b1a5fb4ef38dcce6e8d5edcd51f6f3dd29e62bca1f58a217d5d"
-FETCH_CONDA = """
-import asyncio, os, sys
-from rattler.networking import Client
-from rattler.package_streaming import download_and_extract
-async def fetch(): print((await download_and_extract(Client(), sys.argv[1], sys.argv[2]))[0].hex(), flush=True)
-asyncio.run(fetch())
-os._exit(0)
-"""
+from . import conda, rust
 
 
 def unpack(archive: bytes, work: Path) -> Path:
@@ -51,7 +37,7 @@ def crate(name_and_version: str, sha256: str) -> bytes:
             manifest = Path(work, "Cargo.toml")
             package = '[workspace]\n[package]\nname = "source"\nversion = "0.0.0"\n[lib]\npath = "none"\n'
             manifest.write_text(f'{package}[dependencies]\n{name} = "={version}"\n')
-            run(f"cannot download the crate {name_and_version}", ["cargo", "fetch", "--manifest-path", manifest])
+            rust.cargo(f"cannot download the crate {name_and_version}", ["fetch", "--manifest-path", manifest], {})
     for path in home.glob(pattern):
         if hashlib.sha256(content := path.read_bytes()).hexdigest() == sha256:
             return content
@@ -63,11 +49,8 @@ def python_headers(library: Path) -> Path:
 
     def fill(target: Path) -> None:
         say("Downloading CPython's headers (once)")
-        url = f"{os.environ.get('EUSTON_CONDA_CHANNEL', HEADERS_CHANNEL).rstrip('/')}/{HEADERS_PACKAGE}"
-        what = "cannot download CPython's headers; EUSTON_CONDA_CHANNEL can name a mirror of conda-forge"
         with temporary_directory() as work:
-            if run(what, [sys.executable, "-c", FETCH_CONDA, url, work], {"PYTHONPATH": str(tools.directory())}).strip() != HEADERS_SHA256:
-                raise BuildError(f"{HEADERS_PACKAGE} does not have the expected SHA-256")
+            conda.unpack(conda.LOCK["headers"], Path(work))
             shutil.copytree(Path(work, "include", f"python{PYTHON}"), target, dirs_exist_ok=True)
         config = target / "pyconfig.h"
         config.write_text(configure(config.read_text(), json.loads((library / "_sysconfig_vars__wasi_wasm32-wasi.json").read_text())))

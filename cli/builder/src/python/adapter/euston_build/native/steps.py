@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from ..system import BuildError, cached, run, temporary_directory
-from . import c, recipes, rust, sources, tools
+from . import c, conda, recipes, rust, sources, tools
 from .progress import Progress
 from .recipes import Recipe
 from .wheels import SUFFIX
@@ -21,8 +21,8 @@ def missing_tools(recipe: Recipe) -> str:
     """What the user must install for a package's recipe. Empty if that is nothing."""
     libraries = [recipes.load("libraries", name) for name in recipe.libraries]
     programs = {command[0] for one in (recipe, *libraries) for command in one.commands if "{" not in command[0]}
-    missing = [program for program in sorted(programs) if not shutil.which(program)]
-    if (not rust.linker()) if recipe.has_crate else (libraries and not shutil.which("cargo")):
+    missing = [program for program in sorted(programs) if not (conda.locked(program) or shutil.which(program))]
+    if not conda.locked("rust") and ((not rust.linker()) if recipe.has_crate else (libraries and not shutil.which("cargo"))):
         missing.append(f"Rust (see https://rustup.rs, and run `rustup target add {tools.TARGET}`)")
     return ", ".join(missing)
 
@@ -48,6 +48,8 @@ def carry_out(recipe: Recipe, version: str, source: Path, target: Path, headers:
         values |= tools.placeholders()
         # Flags that are meant for the host must not reach a library's own build.
         env = {"PYTHONPATH": str(tools.directory()), **dict.fromkeys(["CFLAGS", "CPPFLAGS", "LDFLAGS", "MAKEFLAGS"], "")}
+        if conda.locked("perl"):
+            env |= dict.fromkeys(["PERL5LIB", "PERL5OPT"], "")
         if headers:
             values["headers"] = str(headers())
             includes += [f"-I{values['headers']}", "-fwrapv"]
@@ -59,7 +61,7 @@ def carry_out(recipe: Recipe, version: str, source: Path, target: Path, headers:
         for command in recipe.commands:
             arguments = [part.format_map(values) for part in command]
             progress.step = f"running {Path(arguments[0]).name}"
-            run(f"{Path(arguments[0]).name} failed", arguments, env, source)
+            run(f"{Path(arguments[0]).name} failed", [conda.program(arguments[0]), *arguments[1:]], env, source)
         objects: dict[str, list[Path]] = {unit.module: [] for unit in recipe.units}
         for index, unit in enumerate(recipe.units):
             output = source.parent.with_name(f"unit-{index}")
