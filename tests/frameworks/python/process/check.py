@@ -1,6 +1,6 @@
 """Checks Python's process mode on the `euston dev` of KUBECONFIG, which must have OTEL_EXPORTER_OTLP_ENDPOINT set.
 
-Needs kubectl, openssl, and a Python with the packages of project/requirements.txt.
+Needs kubectl, openssl, setpriv, and a Python with the packages of project/requirements.txt.
 """
 
 import argparse

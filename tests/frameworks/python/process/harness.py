@@ -16,6 +16,8 @@ from typing import Any
 PATIENCE = 120
 # The address of the test's own servers, for a pod.
 HOST = "host.euston.internal"
+# The caller kills this process after its timeout, so no cleanup runs. The kernel then ends each child with this prefix.
+WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
 Done = subprocess.CompletedProcess[str]
 
 
@@ -54,7 +56,7 @@ class Project:
     path: Path
 
     def run(self, *command: str | Path, stdin: str = "") -> Done:
-        return subprocess.run(command, cwd=self.path, input=stdin, capture_output=True, text=True, timeout=3 * PATIENCE)
+        return subprocess.run([*WITH_PARENT, *command], cwd=self.path, input=stdin, capture_output=True, text=True, timeout=3 * PATIENCE)
 
     def try_deploy(self, name: str, entry: str, settings: str, *flags: str) -> Done:
         (self.path / "euston.toml").write_text(f"edition = 2\nname = '{name}'\nbuild = {{adapter = 'python', entry = '{entry}'}}\n{settings}")
@@ -99,7 +101,7 @@ class Project:
 
 @contextlib.contextmanager
 def started(command: list[Any], **options: Any) -> Iterator[subprocess.Popen[bytes]]:
-    process = subprocess.Popen(command, **options)
+    process = subprocess.Popen([*WITH_PARENT, *command], **options)
     try:
         yield process
     finally:
