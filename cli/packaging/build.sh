@@ -124,7 +124,7 @@ done
     echo "Crates in the euston binary"
     "$files/licenses.sh" "${cargo[@]}" --target "$target"
     printf '\n\nCrates in the Python adapter\n'
-    "$files/licenses.sh" --manifest-path "$root/cli/builder/src/python/kdf/Cargo.toml" --target wasm32-wasip2
+    "$files/licenses.sh" --manifest-path "$root/cli/builder/src/python/extension/Cargo.toml" --target wasm32-wasip2
     printf '\n\nCrates in the components of the TypeScript adapter\n'
     "$files/licenses.sh" --manifest-path "$root/cli/builder/src/typescript/components/Cargo.toml" --target wasm32-wasip2
     printf '\n\nCrates in the guests of the example shop\n'

@@ -49,6 +49,7 @@ exit(f"lost {(id(bytes(3 << 20)) - id(blocks[-1]) - (3 << 20)) // 100_000} block
 # The exit code, and a part of the output.
 OWN = [
     (["python", "-c", LEAK], 1, "lost 0 blocks"),
+    (["python", "-c", "import os, time; os.environ['TZ'] = 'Mars/Base'; time.tzset(); exit(time.timezone)"], 0, "local time is UTC, because"),
     (["sh", "-c", "true"], 127, "sh: command not found"),
     (["gunicorn", "--certfile=a.pem", "web:app"], 2, "'certfile' is not supported"),
     (["gunicorn", "-w4", "web:app"], 1, "gets no requests"),
@@ -64,12 +65,15 @@ def programs(project: Project) -> None:
     for name, text in {"click": "MINE = 1", "secrets": "MINE = 2", "hiding": "import click, secrets; print(click.MINE, secrets.MINE)"}.items():
         (project.path / f"tools/{name}.py").write_text(text)
     lines = [["-c", program, "a b"] for program in PROGRAMS] + [["-um", "base64"], ["tools/hiding.py"], ["missing.py"], ["-m", "missing"], ["-"]]
-    with project.deployed("tools", "web.py:app"):
+    with project.deployed("tools", "web.py:app", "env.TZ = 'Asia/Tokyo'"):
         stdin = "print(1)\nprint('ü')\n"
         native = [project.run(sys.executable, "-B", *line, stdin=stdin) for line in lines]
         pod = [project.execute("tools", "python", *line, stdin=stdin) for line in lines]
         print(*(done.stderr for done in pod), file=sys.stderr)
         assert_equal(*([(line, done.returncode, len(done.stdout), done.stdout[:200]) for line, done in zip(lines, side)] for side in (native, pod)))
+
+        expected = output(project.run("env", "TZ=Asia/Tokyo", sys.executable, "zones.py")).splitlines()
+        assert_equal(expected, output(project.execute("tools", "python", "zones.py")).splitlines())
 
         with tls_servers(project.path.parent) as given:
             expected = output(project.run(sys.executable, "clients.py", "127.0.0.1", stdin=json.dumps(given))).splitlines()

@@ -51,7 +51,8 @@ def componentize(toolchain: Toolchain, mounts: tuple[Path, Path, Path], task: di
         # A process does not use the SDK. An empty directory keeps the numbers of the mounts.
         for path in (*mounts, mounts[0] if is_process else toolchain.sdk):
             command += ["--python-path", path.resolve()]
-        env = {"PYTHONPATH": str(toolchain.tools), "VIRTUAL_ENV": work}
+        # A backtrace would push the cause out of the report.
+        env = {"PYTHONPATH": str(toolchain.tools), "VIRTUAL_ENV": work, "RUST_BACKTRACE": "0"}
         result = attempt([*command, "euston_guest.process.main" if is_process else "euston_guest.main"], env, Path(work))
         file = exchange / "report.json"
         report: dict[str, Any] = json.loads(file.read_text()) if file.is_file() else {}

@@ -1,4 +1,4 @@
-"""Corrects faults of componentize-py 0.25.1 that would end a long-lived process: two leaks, and a stack limit that is never reached.
+"""Corrects faults of componentize-py 0.25.1: two leaks, a stack limit that is never reached, and a libc without time zones.
 
 Its libraries are inside the tool, so the corrections edit its output. They keep the length of the code. For a new release,
 compare the named functions with `wasm-objdump -d`; tests/frameworks/python/process/check.py fails if a fault remains.
@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import struct
 from collections.abc import Iterator
+from functools import partial
 
 from .system import BuildError
 
@@ -24,6 +25,13 @@ COPY = re.compile(
 )
 # `cabi_realloc` allocates a block for an empty string or list, which its receiver does not free. The first call does nothing.
 EMPTY = re.compile(rb"(\x20\x02\x6b\x4b\x0d\x02)" + CALL + rb"\x20\x03\x20\x02(" + CALL + rb")(?=\x21\x02\x20\x04\x41\x10\x6a\x24)")
+# libc's `__secs_to_zone` reports UTC: it stores three zeros and a name.
+ONLY_UTC = re.compile(
+    b"".join(rb"\x02\x40\x20%c\x45\x0d\x00\x20%c\x41\x00\x36\x02\x00\x0b" % (local, local) for local in (2, 3, 4))
+    + rb"\x02\x40\x20\x05\x45\x0d\x00\x20\x05\x23\x81\x80\x80\x80\x00\x41[\x80-\xff]{4}\x00\x6a\x36\x02\x00\x0b"
+)
+# The index of that function's type in libc.
+ZONE_LOOKUP_TYPE = 54
 # The top, the soft limit and the hard limit of the stack, in CPython's thread state.
 STACK_TOP = 1 << 20
 STACK_LIMITS = struct.pack("<3I", STACK_TOP, 16 << 10, 8 << 10)
@@ -41,6 +49,13 @@ def borrow(found: re.Match[bytes]) -> bytes:
 def skip_empty(found: re.Match[bytes]) -> bytes:
     """`size ? alloc(size, align) : NULL`, with an index of three bytes."""
     return found[1] + b"\x20\x03\x04\x7f\x20\x03\x20\x02" + found[2][:3] + b"\x00\x05\x41\x00\x0b"
+
+
+def forward(index: int, found: re.Match[bytes]) -> bytes:
+    """Passes the six arguments to an entry of the function table: local.get for each, i32.const, call_indirect."""
+    number = bytes(index >> shift & 0x7F | 0x80 for shift in (0, 7, 14, 21)) + b"\x00"
+    arguments = b"".join(b"\x20%c" % local for local in range(6))
+    return (arguments + b"\x41" + number + b"\x11%c\x00" % ZONE_LOOKUP_TYPE).ljust(len(found[0]), NOP)
 
 
 def read_number(wasm: bytes, at: int) -> tuple[int, int]:
@@ -78,8 +93,9 @@ def shorten_stack(component: bytes) -> bytes:
     raise BuildError(UNKNOWN)
 
 
-def correct(component: bytes) -> bytes:
-    for pattern, replace in ((COPY, borrow), (EMPTY, skip_empty)):
+def correct(component: bytes, zone_lookup: int) -> bytes:
+    """`zone_lookup` is the table index of the adapter's replacement for `__secs_to_zone`."""
+    for pattern, replace in ((COPY, borrow), (EMPTY, skip_empty), (ONLY_UTC, partial(forward, zone_lookup))):
         component, count = pattern.subn(replace, component)
         if count != 1:
             raise BuildError(UNKNOWN)

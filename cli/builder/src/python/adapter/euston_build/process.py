@@ -69,7 +69,7 @@ def snapshot(toolchain: Toolchain, packages: list[Path]) -> Path:
             for directory in packages:
                 link_tree(directory, merged)
             report = componentize(toolchain, (empty, merged, adapter), {"libraries": True}, target / "app.wasm")
-        (target / "app.wasm").write_bytes(corrections.correct((target / "app.wasm").read_bytes()))
+        (target / "app.wasm").write_bytes(corrections.correct((target / "app.wasm").read_bytes(), report["zone_lookup"]))
         (target / "not-preloaded.json").write_text(json.dumps(report["skipped"], indent=2))
         # Projects keep their own links to the files.
         for old in sorted(cache().glob("snapshots/*"), key=os.path.getmtime, reverse=True)[SNAPSHOTS_KEPT - 1 :]:

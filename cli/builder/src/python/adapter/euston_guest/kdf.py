@@ -1,17 +1,14 @@
-"""`hashlib.pbkdf2_hmac` and `hashlib.scrypt`, which CPython has only with OpenSSL. This checks the arguments, and `_kdf` computes."""
+"""`hashlib.pbkdf2_hmac` and `hashlib.scrypt`, which CPython has only with OpenSSL. This checks the arguments, and `_extension` computes."""
 
-import importlib
 import re
 from operator import index
 from typing import Any
 
+from .extension import extension
+
 INT_MAX = 2**31 - 1
 # OpenSSL's limit for `maxmem=0`.
 SCRYPT_DEFAULT_BYTES = 32 << 20
-
-
-def extension() -> Any:
-    return importlib.import_module("._kdf", __package__)
 
 
 def to_bytes(value: Any) -> bytes:

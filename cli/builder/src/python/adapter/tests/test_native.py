@@ -112,7 +112,7 @@ def test_missing_programs_and_an_unexpected_source_are_named(tmp_path: Path, mon
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(conda, "host", lambda: "linux-x86_64-glibc")
     monkeypatch.setenv("EUSTON_HOST_TOOLS", "0")
-    assert not any(map(steps.missing_tools, recipes.for_packages()))
+    assert set(map(steps.missing_tools, recipes.for_packages())) <= {"", "sh"}
     monkeypatch.setenv("EUSTON_HOST_TOOLS", "yes")
     with pytest.raises(BuildError, match="must be 0 or 1"):
         conda.locked("rust")

@@ -35,8 +35,8 @@ VALUES: dict[type, Callable[[Any], Any]] = {
     type(None): lambda _: sqlite.Value_Null(),
 }
 SQLITE_ERRORS: dict[type, str] = {
-    sqlite.Error_NoSuchDatabase: 'no such database; a project has only "default"',
-    sqlite.Error_AccessDenied: 'no such database, or the pod may not use it; a project has only "default"',
+    sqlite.Error_NoSuchDatabase: 'no such database; a project has "default" and the labels of sqlite-files',
+    sqlite.Error_AccessDenied: 'no such database, or the pod may not use it; a project has "default" and the labels of sqlite-files',
     sqlite.Error_InvalidConnection: "the connection is closed",
     sqlite.Error_DatabaseFull: "database or disk is full",
 }

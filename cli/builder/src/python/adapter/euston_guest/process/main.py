@@ -14,6 +14,7 @@ import euston._backend
 
 from .. import compat, phase, survey, warmup
 from ..compat import missing, storage
+from ..extension import extension
 from ..snapshot import ADAPTER, EXCHANGE, LIBRARY, PACKAGES, PROJECT, UNUSED_LIBRARY, compile_tree
 from . import absent, commands, django_start, django_static, index, modules, polling, pools, sentry, services, serving, sockets, sqlite_files, system, terminal, threads, tracing
 from .preload import Preloader
@@ -64,7 +65,7 @@ def preload() -> Preloader:
     # The project's directory was empty.
     sys.path_importer_cache.pop(str(PROJECT), None)
     importlib.invalidate_caches()
-    (EXCHANGE / "report.json").write_text(json.dumps({"done": True, "skipped": preloader.skipped}))
+    (EXCHANGE / "report.json").write_text(json.dumps({"done": True, "skipped": preloader.skipped, "zone_lookup": extension().zone_lookup()}))
     return preloader
 
 

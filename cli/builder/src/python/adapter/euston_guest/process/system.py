@@ -17,13 +17,13 @@ from typing import Any
 from .. import phase
 from .bindings import exit_with_code
 from .command_line import UsageError
+from .local_time import tzset
 from .polling import must_yield
 from .reactor import REACTOR
 from .scheduler import MAIN, SCHEDULER, Cause
 from .time_format import strftime
 
 DEFAULTS = {"HOME": "/tmp", "USER": "nobody"}
-UTC = ("", "UTC", "UTC0", "Etc/UTC", "GMT")
 # That of libc.
 process_id = os.getpid()
 
@@ -49,13 +49,8 @@ def resume() -> None:
         zoneinfo.reset_tzpath()
     if filters := os.environ.get("PYTHONWARNINGS"):
         vars(warnings)["_processoptions"](filters.split(","))
-    tzset()
-
-
-def tzset() -> None:
-    """Django calls this for its TIME_ZONE."""
-    if os.environ.get("TZ", "") not in UTC:
-        phase.warn(f"local time, as of datetime.now(), is UTC and not {os.environ['TZ']}. Use zoneinfo or django.utils.timezone for other zones")
+    if "TZ" in os.environ:
+        tzset()
 
 
 def exit_code(function: Callable[[], object]) -> int:

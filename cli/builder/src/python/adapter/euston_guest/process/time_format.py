@@ -18,6 +18,11 @@ def strftime(pattern: str, /, *moment: Any) -> str:
         padding = flags.replace("^", "")
         if letter == "P":
             return of_libc("%p", *moment).lower()
+        # libc takes the zone from the value, which a plain tuple and that of a datetime lack.
+        if letter == "s":
+            return str(int(time.mktime(*moment)))
+        if letter == "Z" and not getattr(moment[0], "tm_zone", None):
+            return "" if moment[0][-1] < 0 else time.tzname[moment[0][-1] > 0]
         if letter in HOURS:
             letter, padding = HOURS[letter], padding or "_"
         if letter not in KNOWN:

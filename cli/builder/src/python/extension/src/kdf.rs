@@ -1,10 +1,4 @@
-//! The extension module `euston_guest._kdf`, which calls RustCrypto. `kdf.py` checks the ranges of the arguments.
-
-#![no_std]
-
-extern crate alloc;
-
-mod python;
+//! Key derivation with RustCrypto. `kdf.py` checks the ranges of the arguments.
 
 use alloc::vec::Vec;
 use core::ffi::CStr;
@@ -14,7 +8,7 @@ use core::ptr::{null, null_mut};
 use hmac::digest::{FixedOutput, InvalidLength, KeyInit};
 use hmac::{Hmac, SimpleHmac};
 
-use crate::python::{Bytes, Method, Module, Object, PyArg_ParseTuple, new_bytes, value_error};
+use crate::python::{self, Bytes, Object, PyArg_ParseTuple, new_bytes, value_error};
 
 type Derive = fn(&[u8], &[u8], u32, &mut [u8]) -> Result<(), InvalidLength>;
 
@@ -41,7 +35,7 @@ fn by_digest(name: &[u8]) -> Option<(Derive, usize)> {
 }
 
 /// `pbkdf2(digest, password, salt, iterations, length)`. The length 0 means the digest's.
-unsafe extern "C" fn derive_pbkdf2(_module: Object, arguments: Object) -> Object {
+pub unsafe extern "C" fn derive_pbkdf2(_module: Object, arguments: Object) -> Object {
     let (mut name, mut password, mut salt) = (null(), Bytes::EMPTY, Bytes::EMPTY);
     let (mut iterations, mut length) = (0_u32, 0_usize);
     // SAFETY: The pointers match the format, and `arguments` keeps the strings alive.
@@ -70,7 +64,7 @@ unsafe extern "C" fn derive_pbkdf2(_module: Object, arguments: Object) -> Object
 }
 
 /// `scrypt(password, salt, log2(n), r, p, length)`
-unsafe extern "C" fn derive_scrypt(_module: Object, arguments: Object) -> Object {
+pub unsafe extern "C" fn derive_scrypt(_module: Object, arguments: Object) -> Object {
     let (mut password, mut salt) = (Bytes::EMPTY, Bytes::EMPTY);
     let (mut log_n, mut r, mut p, mut length) = (0_u8, 0_u32, 0_u32, 0_usize);
     // SAFETY: As above.
@@ -105,17 +99,4 @@ unsafe extern "C" fn derive_scrypt(_module: Object, arguments: Object) -> Object
             scrypt::scrypt(password.get(), salt.get(), &params, key).is_ok()
         })
     }
-}
-
-static mut METHODS: [Method; 3] = [
-    Method::new(c"pbkdf2", derive_pbkdf2),
-    Method::new(c"scrypt", derive_scrypt),
-    Method::END,
-];
-static mut MODULE: Module = Module::new(c"_kdf", (&raw const METHODS).cast());
-
-#[unsafe(no_mangle)]
-extern "C" fn PyInit__kdf() -> Object {
-    // SAFETY: Only CPython uses the definition.
-    unsafe { python::PyModuleDef_Init(&raw mut MODULE) }
 }

@@ -1,7 +1,7 @@
 //! The part of CPython's stable ABI that the module uses. PyO3 would add Rust's standard library to every image.
 
 use core::alloc::{GlobalAlloc, Layout};
-use core::ffi::{CStr, c_char, c_int, c_void};
+use core::ffi::{CStr, c_char, c_int, c_long, c_void};
 use core::ptr::{dangling, null};
 use core::slice;
 
@@ -12,7 +12,9 @@ const METH_VARARGS: c_int = 1;
 
 unsafe extern "C" {
     pub fn PyArg_ParseTuple(arguments: Object, format: *const c_char, ...) -> c_int;
+    pub fn PyBool_FromLong(value: c_long) -> Object;
     pub fn PyErr_NoMemory() -> Object;
+    pub fn PyLong_FromSize_t(value: usize) -> Object;
     pub fn PyModuleDef_Init(module: *mut Module) -> Object;
     fn PyBytes_AsString(bytes: Object) -> *mut u8;
     fn PyBytes_FromStringAndSize(content: *const u8, length: usize) -> Object;
