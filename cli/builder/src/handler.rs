@@ -63,9 +63,10 @@ pub(crate) fn code_warnings(limits: &[Limit], sources: &[(&str, &str)]) -> Vec<S
 
 /// Quotes a word for `sh` if it needs that.
 pub(crate) fn shell_word(word: &str) -> String {
-    match word
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "_-./".contains(c))
+    match !word.is_empty()
+        && word
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "_-./".contains(c))
     {
         true => word.to_owned(),
         false => format!("'{}'", word.replace('\'', r"'\''")),

@@ -23,3 +23,6 @@ mod tokio;
 pub mod toolchain;
 mod tree;
 mod typescript;
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub use python::fuzz;

@@ -2,7 +2,7 @@
 
 use toml::{Table, Value};
 
-use super::start::Start;
+use super::start::{SERVERS, Start};
 use crate::handler::{Build, Handler, Limit, NO_WEBSOCKETS, USE_WORKERS, code_warnings};
 use crate::tree::{Tree, depth, file_name, is_comment, is_within, parent};
 use euston_project::Adapter;
@@ -22,14 +22,6 @@ const CONSTRUCTORS: &[(&str, &str)] = &[
     ("make_wsgi_app", "Pyramid"),
     ("get_wsgi_application", "Django"),
     ("get_asgi_application", "Django"),
-];
-const SERVERS: &[&str] = &[
-    "uvicorn",
-    "gunicorn",
-    "hypercorn",
-    "daphne",
-    "granian",
-    "waitress",
 ];
 /// Usual names of the entry, best first. Django's ORM is synchronous, so its `wsgi.py` precedes its `asgi.py`.
 const ENTRIES: &[&str] = &["wsgi.py", "main.py", "app.py", "asgi.py", "server.py"];

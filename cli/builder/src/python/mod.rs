@@ -1,7 +1,11 @@
 //! Python.
 
 pub(crate) mod detect;
+mod dockerfile;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzz;
 pub(crate) mod resolver;
+mod script;
 pub(crate) mod start;
 #[cfg(test)]
 mod tests;

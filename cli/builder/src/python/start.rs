@@ -2,23 +2,33 @@
 
 use std::collections::BTreeSet;
 
+use super::dockerfile;
+use super::script::expand;
 use crate::docker;
 use crate::handler::shell_word;
 use crate::shell::{self, Command};
-use crate::tree::{Tree, extension, file_name, join};
+use crate::tree::{Tree, extension, file_name};
 
-/// Programs whose argument is `MODULE[:ATTRIBUTE]`.
-const SERVERS: &[&str] = &[
+/// Servers whose argument is `MODULE[:ATTRIBUTE]`, by the names of their modules.
+pub(super) const SERVERS: &[&str] = &[
     "uvicorn",
     "gunicorn",
     "hypercorn",
     "daphne",
     "granian",
-    "waitress-serve",
+    "waitress",
     "uwsgi",
 ];
 /// Options of servers that change what the application sees.
-const SETTINGS: &[&str] = &["--root-path", "--env", "-e", "--env-file"];
+const SETTINGS: &[&str] = &[
+    "--root-path",
+    "--env",
+    "-e",
+    "--env-file",
+    "--url-prefix",
+    "--config",
+    "-c",
+];
 /// Commands that packages install.
 const PROGRAMS: &[&str] = &[
     "alembic",
@@ -29,23 +39,22 @@ const PROGRAMS: &[&str] = &[
     "celery",
     "rq",
 ];
-/// Prefixes of the variables that only an image's tools or its server need.
+/// The variables that only an image's tools or its server need. A name that ends with `_` is a prefix.
 const TOOL_VARIABLES: &[&str] = &[
     "PATH",
     "PORT",
     "PYTHONUNBUFFERED",
-    "PYTHONDONTWRITE",
+    "PYTHONDONTWRITEBYTECODE",
     "PIP_",
     "POETRY_",
     "UV_",
     "VIRTUAL_ENV",
     "DEBIAN_",
 ];
+const CHECK: &str = "check the entry and the release command";
 const MIGRATES: &[&str] = &["migrate", "upgrade", "apply"];
-/// Scripts can call each other, and themselves.
-const SCRIPTS_MAX: usize = 16;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub(crate) struct Start {
     /// The server's arguments that may name the application, as `MODULE:ATTRIBUTE`.
     pub(super) targets: Vec<String>,
@@ -57,43 +66,71 @@ impl Start {
     /// A Procfile takes precedence.
     pub(crate) fn read(tree: &Tree) -> Self {
         let mut start = Self::default();
-        let (mut file, mut web, mut release) = ("Procfile", Vec::new(), Vec::new());
-        let mut variables = BTreeSet::new();
-        let lines = tree.text(file).trim_start_matches('\u{feff}').lines();
-        for (name, script) in lines.filter_map(|line| line.trim().split_once(':')) {
-            match name.trim() {
-                "web" => web = shell::commands(script),
-                "release" => release = expand(tree, shell::commands(script), &mut BTreeSet::new()),
-                name if name.starts_with('#') => {}
-                name => start.warnings.push(format!(
-                    "{file}: the process {name:?} does not run; add it under [[workers]]"
-                )),
-            }
-        }
+        let (mut file, mut variables) = ("Procfile", BTreeSet::new());
+        let [mut web, release] = start.read_procfile(tree.text(file));
+        let release = expand(tree, release, &mut variables);
         if web.is_empty()
             && let Some(path) = docker::find(tree, "")
         {
-            web = of_dockerfile(tree.text(path), &mut variables);
+            match dockerfile::commands(tree.text(path), &mut variables) {
+                Ok(commands) => web = commands,
+                Err(line) => start
+                    .warnings
+                    .push(format!("{path}:{line}: it cannot be parsed; {CHECK}")),
+            }
             file = if release.is_empty() { path } else { file };
         }
         let mut web = expand(tree, web, &mut variables);
         start.name_variables(file, variables);
-        // Without a known server, the last command is the one that serves.
-        let server = web.iter().rposition(is_server).or(web.len().checked_sub(1));
+        // A development server is usually the other branch of a condition. Without a known server, the last command serves.
+        let rank = |command| (SERVERS.contains(&program(command)), is_server(command));
+        let server = (0..web.len()).max_by_key(|index| rank(&web[*index]));
         match server.map(|index| web.remove(index)) {
             Some(server) if is_server(&server) => start.read_server(file, &server.words),
             Some(script) if is_python(&script) => start.warnings.push(format!(
                 "{file}: the entry is imported, so code under `__main__` does not run; if it does more than start the server, set `args = {:?}`", script.words
             )),
-            _ => {}
+            Some(other) => start.warnings.push(format!("{file}: {:?} is not a known server; {CHECK}", line(&other.words))),
+            None => {}
         }
-        web.retain(|command| is_python(command) && !is_server(command));
+        web.retain(|command| (is_python(command) || may_migrate(command)) && !is_server(command));
         start.choose_release(file, release, web);
         start
     }
 
+    /// The commands of `web` and `release`.
+    fn read_procfile(&mut self, text: &str) -> [Vec<Command>; 2] {
+        let [mut web, mut release] = [Vec::new(), Vec::new()];
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let is_name = |name: &str| {
+            name.chars()
+                .all(|c| c.is_alphanumeric() || "-_".contains(c))
+        };
+        for (number, line) in (1_usize..).zip(text.split(['\n', '\r']).map(str::trim)) {
+            match line
+                .split_once(':')
+                .map(|(name, script)| (name.trim(), script.trim()))
+            {
+                _ if line.is_empty() || line.starts_with('#') => {}
+                Some(("web", script)) => web = shell::commands(script),
+                Some(("release", script)) => release = shell::commands(script),
+                Some((name, _)) if is_name(name) => self.warnings.push(format!(
+                    "Procfile: the process {name:?} does not run; add it under [[workers]]"
+                )),
+                _ => self.warnings.push(format!(
+                    "Procfile:{number}: expected `NAME: COMMAND`; {CHECK}"
+                )),
+            }
+        }
+        [web, release]
+    }
+
     fn name_variables(&mut self, file: &str, mut names: BTreeSet<String>) {
-        names.retain(|name| !TOOL_VARIABLES.iter().any(|prefix| name.starts_with(prefix)));
+        names.retain(|name| {
+            !TOOL_VARIABLES
+                .iter()
+                .any(|tool| name == tool || tool.ends_with('_') && name.starts_with(tool))
+        });
         if !names.is_empty() {
             let names = Vec::from_iter(names);
             self.warnings.push(format!("{file}: the variables {names:?} are not taken over; set those that the application reads under [env]"));
@@ -116,6 +153,10 @@ impl Start {
                 .unwrap_or((word, word));
             if SETTINGS.contains(&option) {
                 self.warnings.push(format!("{file}: the server's option {option} is not taken over; put its command into `args`"));
+            } else if value.contains('$') && !word.starts_with('-') && !previous.starts_with('-') {
+                self.warnings.push(format!(
+                    "{file}: the server's argument {word:?} depends on a variable; check the entry"
+                ));
             } else if value.contains(':') {
                 self.targets.insert(0, format!("{value}{call}"));
             } else if !word.starts_with('-')
@@ -134,27 +175,29 @@ impl Start {
         let commands =
             Vec::from_iter(commands.filter(|(_, command)| !has_word(command, &["collectstatic"])));
         let usable = || {
-            commands
-                .iter()
-                .filter(|(_, command)| !command.needs_shell && is_python(command))
+            commands.iter().filter(|(_, command)| {
+                !command.needs_shell && is_python(command) && !is_server(command)
+            })
         };
         let migration = usable().find(|(_, command)| has_word(command, MIGRATES));
         let chosen = migration.or_else(|| usable().find(|(index, _)| *index < declared_count));
         self.release = chosen.map(|(_, command)| command.words.clone());
         for (_, Command { words, .. }) in &commands {
             if self.release.as_ref() != Some(words) {
-                let line = Vec::from_iter(words.iter().map(|word| shell_word(word))).join(" ");
+                let line = line(words);
                 self.warnings.push(format!("{file}: {line:?} does not run; if it is needed, use [release], `euston app run`, or `command` under [build]"));
             }
         }
     }
 }
 
-/// The names in words of the form `NAME=VALUE`.
-fn assigned(words: &[impl AsRef<str>]) -> impl Iterator<Item = String> {
-    words
-        .iter()
-        .filter_map(|word| Some(word.as_ref().split_once('=')?.0.to_owned()))
+pub(super) fn line(words: &[String]) -> String {
+    Vec::from_iter(words.iter().map(|word| shell_word(word))).join(" ")
+}
+
+fn may_migrate(command: &Command) -> bool {
+    let text = command.words.join(" ");
+    MIGRATES.iter().any(|word| text.contains(word))
 }
 
 fn has_word(command: &Command, words: &[&str]) -> bool {
@@ -166,9 +209,15 @@ fn has_word(command: &Command, words: &[&str]) -> bool {
 
 /// The program's name, or the module of `python -m`.
 fn program(command: &Command) -> &str {
-    match &command.words[..] {
-        [_, option, module, ..] if option == "-m" && SERVERS.contains(&module.as_str()) => module,
-        words => words.first().map_or("", |word| file_name(word)),
+    let name = command.words.first().map_or("", |word| file_name(word));
+    let mut rest = command
+        .words
+        .iter()
+        .skip(1)
+        .skip_while(|word| word.starts_with('-') && *word != "-m");
+    match (rest.next(), rest.next()) {
+        (Some(option), Some(module)) if name.starts_with("python") && option == "-m" => module,
+        _ => name.trim_end_matches("-serve"),
     }
 }
 
@@ -179,121 +228,6 @@ fn is_server(command: &Command) -> bool {
 }
 
 fn is_python(command: &Command) -> bool {
-    let name = program(command);
+    let name = command.words.first().map_or("", |word| file_name(word));
     name.starts_with("python") || extension(name) == "py" || PROGRAMS.contains(&name)
-}
-
-/// The last stage's `ENTRYPOINT` and `CMD`. `docker::read` omits those that need a shell.
-fn of_dockerfile(text: &str, variables: &mut BTreeSet<String>) -> Vec<Command> {
-    let lines = text
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.starts_with('#'));
-    let text = Vec::from_iter(lines).join("\n").replace("\\\n", " ");
-    let (mut entrypoint, mut cmd) = (String::new(), String::new());
-    for (instruction, rest) in text
-        .lines()
-        .filter_map(|line| line.split_once(char::is_whitespace))
-    {
-        let script = || match serde_json::from_str::<Vec<String>>(rest) {
-            Ok(words) => Vec::from_iter(words.iter().map(|word| shell_word(word))).join(" "),
-            Err(_) => rest.to_owned(),
-        };
-        match instruction.to_ascii_uppercase().as_str() {
-            "FROM" => (entrypoint, cmd) = Default::default(),
-            "ENTRYPOINT" => entrypoint = script(),
-            "CMD" => cmd = script(),
-            // Those of all stages, because one can start from another.
-            "ENV" => match rest.split_whitespace().next() {
-                Some(name) if !name.contains('=') => variables.extend([name.to_owned()]),
-                _ => variables.extend(
-                    shell::commands(rest)
-                        .iter()
-                        .flat_map(|one| assigned(&one.words)),
-                ),
-            },
-            _ => {}
-        }
-    }
-    // Such a script usually ends with `exec "$@"`.
-    let separator = if extension(&entrypoint) == "sh" {
-        '\n'
-    } else {
-        ' '
-    };
-    shell::commands(&format!("{entrypoint}{separator}{cmd}"))
-}
-
-/// Removes wrappers such as `poetry run`, and replaces each of the project's scripts with its commands. Collects the variables that they set.
-fn expand(
-    tree: &Tree,
-    mut pending: Vec<Command>,
-    variables: &mut BTreeSet<String>,
-) -> Vec<Command> {
-    let (mut commands, mut scripts, mut has_moved) = (Vec::new(), 0, false);
-    pending.reverse();
-    while let Some(Command {
-        words,
-        mut needs_shell,
-    }) = pending.pop()
-    {
-        let words = Vec::from_iter(words.iter().map(String::as_str));
-        let mut words = &words[..];
-        loop {
-            words = match words {
-                [
-                    "exec" | "env" | "export" | "dumb-init" | "tini" | "--",
-                    rest @ ..,
-                ]
-                | ["poetry" | "uv" | "pipenv" | "pdm", "run", rest @ ..] => rest,
-                [variable, rest @ ..] if variable.contains('=') => {
-                    needs_shell = true;
-                    variables.extend(assigned(&[variable]));
-                    rest
-                }
-                _ => break,
-            };
-        }
-        let is_shell = |word| matches!(file_name(word), "sh" | "bash");
-        let script = match *words {
-            [] | ["set" | "echo", ..] => continue,
-            [shell, "-c", script, ..] if is_shell(shell) => Some(script),
-            [shell, path, ..] if is_shell(shell) => script_at(tree, path),
-            [path, ..] => script_at(tree, path),
-        };
-        if let Some(script) = script.filter(|_| scripts < SCRIPTS_MAX) {
-            scripts += 1;
-            for mut inner in shell::commands(script).into_iter().rev() {
-                inner.needs_shell |= needs_shell;
-                pending.push(inner);
-            }
-            continue;
-        }
-        // A pod has the project in another directory than the image had.
-        has_moved |= words[0] == "cd";
-        needs_shell |= has_moved
-            || words
-                .iter()
-                .any(|word| word.starts_with('/') && word.contains('.'));
-        commands.push(Command {
-            words: words.iter().map(|word| (*word).to_owned()).collect(),
-            needs_shell,
-        });
-    }
-    commands
-}
-
-/// An image may have the script at another path.
-fn script_at<'a>(tree: &'a Tree, path: &str) -> Option<&'a str> {
-    if extension(path) != "sh" {
-        return None;
-    }
-    match (
-        tree.0.get(&join("", path)),
-        &tree.named(|name| name == file_name(path))[..],
-    ) {
-        (Some(text), _) => Some(text),
-        (None, [(_, text)]) => Some(text),
-        _ => None,
-    }
 }

@@ -541,6 +541,7 @@ pub const ALLOWED: &[Rule] = &[
             "euston-machine",
             "euston-project",
             "euston-spin",
+            "fuzz-support",
         ],
         "a build needs neither a sandbox nor the control plane",
     ),
