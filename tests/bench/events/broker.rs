@@ -19,7 +19,8 @@ use crate::throughput::responds;
 pub(super) const CORE: &str = "/api/v1/namespaces/default";
 pub(super) const TRIGGERS: &str = "/apis/eventing.knative.dev/v1/namespaces/default/triggers";
 const BROKERS: &str = "/apis/eventing.knative.dev/v1/namespaces/default/brokers";
-const BROKER_URL: &str = "http://broker-ingress.knative-eventing.svc.cluster.local/default/default";
+pub(super) const BROKER_URL: &str =
+    "http://broker-ingress.knative-eventing.svc.cluster.local/default/default";
 /// Objects that are created at a time.
 const CREATES: usize = 32;
 

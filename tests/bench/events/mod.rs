@@ -4,6 +4,7 @@ mod broker;
 mod nats;
 mod producer;
 mod rate;
+mod transaction;
 
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -44,7 +45,7 @@ pub(crate) struct Selection {
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "rate,zero,idle,backlog,delayed"
+        default_value = "rate,transaction,zero,idle,backlog,delayed"
     )]
     events: Vec<Case>,
 
@@ -69,6 +70,8 @@ pub(crate) struct Selection {
 enum Case {
     /// Events per second from 64 producers
     Rate,
+    /// A row and an event in one transaction, beside a commit and a POST
+    Transaction,
     /// From acceptance to the handler of an application at zero
     Zero,
     /// The servers' CPU time with idle Triggers
@@ -95,6 +98,15 @@ pub(crate) async fn measure(
                     Box::pin(rate::measure(
                         at,
                         selection.nats.as_deref(),
+                        (seconds, rounds),
+                        rows,
+                    ))
+                    .await
+                }
+                Case::Transaction => {
+                    Box::pin(transaction::measure(
+                        at,
+                        &start().await?,
                         (seconds, rounds),
                         rows,
                     ))
