@@ -18,6 +18,7 @@ pub struct Retention {
     duration: Duration,
     bytes: Option<u64>,
     size_max: u64,
+    quota: u64,
 }
 
 impl Retention {
@@ -27,6 +28,7 @@ impl Retention {
             duration,
             bytes,
             size_max: limits.database_bytes.min(limits.namespace_bytes),
+            quota: limits.namespace_bytes,
         }
     }
 
@@ -38,6 +40,12 @@ impl Retention {
     pub(crate) fn budget(self, peak: u64) -> u64 {
         self.bytes
             .unwrap_or(BUDGET_FACTOR * peak.max(SIZE_MIN.min(self.size_max)))
+            .min(self.namespace_budget())
+    }
+
+    /// For all histories in the namespace, whatever their own budgets are.
+    pub(crate) fn namespace_budget(self) -> u64 {
+        self.quota.saturating_mul(BUDGET_FACTOR)
     }
 
     /// Raises a budget that a user has set. The default one has room for several copies.

@@ -36,25 +36,18 @@ pub fn blob_archive(data: &[u8]) {
 /// Reads the input as a segment of a history.
 ///
 /// # Panics
-/// If a piece lies outside it.
+/// If it has bytes beyond the largest file.
 pub fn history_segment(data: &[u8]) {
-    let bytes = data.len() as u64;
-    let intervals = undo::index(
-        Cursor::new(data),
-        &Segment {
-            bytes,
-            ..Segment::default()
-        },
-        0,
-    );
-    for interval in intervals.unwrap_or_default() {
-        assert!(
-            interval
-                .pieces
-                .iter()
-                .all(|piece| piece.position + piece.bytes() <= bytes)
-        );
-    }
+    let segment = Segment {
+        bytes: data.len() as u64,
+        ..Segment::default()
+    };
+    drop(undo::read(Cursor::new(data), &segment, &mut |entry| {
+        if let undo::Entry::Saved(offset, data) = entry {
+            assert!(offset + data.len() as u64 <= raft_store::FILE_BYTES_MAX);
+        }
+        Ok(())
+    }));
 }
 
 #[cfg(test)]
@@ -73,11 +66,18 @@ mod tests {
         let mut writer = Writer(&mut archive);
         writer.add(&entry, &mut io::repeat(1)).unwrap();
         writer.finish().unwrap();
-        let segment = [
-            undo::header(Some(Default::default()), &[0..2, 8..9]),
-            vec![1; 3],
+        let batches = [
+            (undo::Format::Plain, 3),
+            (undo::Format::Compact, 3),
+            (undo::Format::Compact, 300),
         ]
-        .concat();
+        .map(|(format, length)| {
+            let mut writer = undo::Writer::new(format);
+            writer.point(Default::default());
+            writer.save(8, &vec![1; length]);
+            writer.finish()
+        });
+        let segment = batches.concat();
         let corpus = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
         fuzz_support::replay(
             &corpus,

@@ -55,7 +55,7 @@ pub use membership::departure::Departure;
 pub use membership::offline::exists_in_cluster;
 pub use raft_store::{FileId, FileOp};
 pub use restored::export_restored;
-pub use service::{DeletedSummary, HistorySummary, Restored, Service, Summary};
+pub use service::{DeletedSummary, EvictionSummary, HistorySummary, Restored, Service, Summary};
 pub use supervisor::{Config, Supervisor};
 
 /// For this workspace only.

@@ -8,6 +8,7 @@
 //! g/TIME FILE                              Garbage: the content of a replaced object, to be removed after TIME
 //! h/NAMESPACE/NAME/ID                      History, also of a deleted database
 //! x/c/ID/.., x/o/ID/..                     Container and Object of a deleted blob store
+//! x/e/TIME ID                              Eviction
 //! history                                  empty: all servers keep history
 //! w/NAMESPACE/NAME                         empty: a change has lost to a write, and further writes wait for it
 //! full/MEMBER                              empty: this member's disk is nearly full

@@ -4,6 +4,7 @@ mod blob_transfer;
 mod deleted;
 mod files;
 mod history;
+mod maintenance;
 pub(crate) mod outbox;
 mod ownership;
 mod report;
@@ -40,7 +41,7 @@ use crate::supervisor::{Member, Supervisor};
 use crate::usage::Usage;
 use crate::{space, transfer};
 
-pub use deleted::DeletedSummary;
+pub use deleted::{DeletedSummary, EvictionSummary};
 pub use history::{HistorySummary, Restored};
 
 /// How long a call waits for this server's member to start.
@@ -400,7 +401,7 @@ impl Service {
         };
         let capacity = self.capacity(&store, name).await?;
         let (retention, mut saved) = (
-            self.retention(&store, name).await?,
+            self.retention_for_commit(&store, name).await?,
             self.0.recent.take(name),
         );
         let commit = |tx: &mut Transaction, recorder: &mut Recorder| {

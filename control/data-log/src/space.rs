@@ -82,6 +82,12 @@ pub(crate) fn disk_bytes(dir: &Path) -> std::io::Result<u64> {
     Ok(found.f_blocks.saturating_mul(found.f_frsize))
 }
 
+/// Whether half of what should stay free in the file system of `dir` is used.
+pub(crate) fn is_critical(dir: &Path) -> std::io::Result<bool> {
+    let found = rustix::fs::statvfs(dir)?;
+    Ok(found.f_bavail.saturating_mul(found.f_frsize) < RESERVED_BYTES / 2)
+}
+
 /// The bytes of [`measure`].
 pub(crate) fn free_bytes(dir: &Path) -> std::io::Result<u64> {
     Ok(measure(dir)?.bytes)

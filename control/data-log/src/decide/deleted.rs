@@ -5,13 +5,15 @@ use euston_data::{Error, Name};
 use raft_store::{FileOp, KeyRange, Op, Quota};
 
 use super::history::{self, Change};
-use super::{Capacity, Transaction, find, sqlite};
+use super::{Capacity, Transaction, clock, find, sqlite};
 use crate::catalog::Origin;
-use crate::records::history::{Deleted, History, entries, key};
+use crate::records::history::{Deleted, EVICTIONS, Eviction, History, SECOND, entries, key};
 use crate::records::{self, Database, Object};
 
 /// Entries per step.
 const STEP: usize = 256;
+/// Beyond this number of records, the oldest is dropped.
+const EVICTIONS_MAX: usize = 1000;
 /// A SQLite database without tables.
 const EMPTY_BYTES: u64 = 4096;
 
@@ -135,6 +137,29 @@ pub(crate) fn erase(tx: &mut Transaction, name: &Name, id: u64) -> Result<bool, 
     }
     tx.delete(KeyRange::Key(key(name, id)));
     Ok(false)
+}
+
+/// As [`erase`], but before the end of its retention. It leaves a record for the namespace.
+pub(crate) fn evict(tx: &mut Transaction, name: &Name, id: u64) -> Result<bool, Error> {
+    let history: History = tx.get(key(name, id))?.unwrap_or_default();
+    if let Some(deleted) = history.deleted.filter(|one| !one.is_erasing) {
+        let all = tx.list::<Eviction>(KeyRange::prefix(EVICTIONS), 0)?;
+        if let Some((oldest, _)) = all.first().filter(|_| all.len() >= EVICTIONS_MAX) {
+            tx.delete(KeyRange::Key(oldest.clone()));
+        }
+        let eviction = Eviction {
+            namespace: name.namespace().to_owned(),
+            name: name.name().to_owned(),
+            namespace_uid: deleted.namespace_uid,
+            at: clock::seconds(tx)? * SECOND,
+            expires_at: deleted.expires_at,
+        };
+        tx.put(
+            format!("{EVICTIONS}{:016x}{id:016x}", eviction.at).into(),
+            &eviction,
+        );
+    }
+    erase(tx, name, id)
 }
 
 /// Makes a deleted database the content of `target`, whose present content counts as deleted instead. Returns whether a former

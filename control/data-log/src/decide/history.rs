@@ -10,12 +10,17 @@ use raft_store::{FileOp, KeyRange};
 
 use super::{Transaction, find, uploads};
 use crate::catalog::Retention;
+use crate::records::clock::CLOCK;
 use crate::records::history::{Head, History, Point, SECOND, Segment, key};
 use crate::records::{self, Database};
-use crate::undo::{self, Ranges};
+use crate::undo::{Difference, Format, Overwrite, Writer};
 
 /// Maintenance merges segments long before. Beyond this, the oldest is dropped.
 const SEGMENTS_MAX: usize = 512;
+/// Writes are compared in parts of at most this size.
+const PAGE_BYTES: u64 = 4096;
+/// Bounds [`Saved`].
+const COSTS_MAX: usize = 16_384;
 
 /// The inputs of one change that a decision may not produce itself.
 #[derive(Clone)]
@@ -43,7 +48,7 @@ pub(crate) struct Content {
 pub(crate) struct Images {
     pub(crate) of: Content,
     /// `None` if no server has an intact copy.
-    pub(crate) parts: Option<HashMap<Range<u64>, Vec<u8>>>,
+    pub(crate) difference: Option<Difference>,
 }
 
 /// What is known to be saved since a point. Saving a range again only costs space.
@@ -51,15 +56,50 @@ pub(crate) struct Images {
 pub(crate) struct Saved {
     /// The history's ID, and [`Head::point_at`].
     pub(crate) point: (u64, u64),
-    pub(crate) ranges: Ranges,
+    /// See [`Overwrite::cost`].
+    costs: HashMap<Range<u64>, usize>,
+}
+
+impl Saved {
+    pub(crate) fn add(&mut self, point: (u64, u64), costs: Vec<(Range<u64>, usize)>) {
+        if self.point != point || self.costs.len() > COSTS_MAX {
+            (self.point, self.costs) = (point, HashMap::new());
+        }
+        self.costs.extend(costs);
+    }
+
+    /// The parts of a commit that the last point needs, and that are not saved whole.
+    fn unsaved(&self, head: &Head, extents: &[Extent]) -> Vec<Overwrite> {
+        let costs = (self.point == (head.id, head.point_at)).then_some(&self.costs);
+        let mut writes = Vec::new();
+        for extent in extents {
+            let end = head
+                .needed_below
+                .min(extent.offset + extent.data.len() as u64);
+            for offset in (extent.offset..end).step_by(PAGE_BYTES as usize) {
+                let range = offset..end.min(offset + PAGE_BYTES);
+                let cost = costs
+                    .and_then(|costs| costs.get(&range))
+                    .copied()
+                    .unwrap_or(0);
+                let data = extent
+                    .data
+                    .slice((offset - extent.offset) as usize..(range.end - extent.offset) as usize);
+                if cost < data.len() {
+                    writes.push(Overwrite { offset, data, cost });
+                }
+            }
+        }
+        writes
+    }
 }
 
 pub(crate) enum Recorded {
     Nothing,
-    /// The transaction must be decided again with these images.
-    Needs(Content, Vec<Range<u64>>),
+    /// The transaction must be decided again with the [`Images`] of these writes.
+    Needs(Content, Vec<Overwrite>, Format),
     /// An addition to [`Saved`].
-    Saved((u64, u64), Vec<Range<u64>>),
+    Saved((u64, u64), Vec<(Range<u64>, usize)>),
 }
 
 /// Adds what a transaction overwrites to the history, in that transaction.
@@ -95,7 +135,7 @@ impl Change {
 
 impl Recorder<'_> {
     /// `database` is as before the commit, which gives it `size` bytes.
-    pub(super) fn commit(
+    pub(crate) fn commit(
         &mut self,
         tx: &mut Transaction,
         name: &Name,
@@ -124,6 +164,7 @@ impl Recorder<'_> {
                 let segment = Segment {
                     file: change.file.clone(),
                     first: point,
+                    exact_from: Some(0),
                     ..Segment::default()
                 };
                 push(tx, name, &head, segment.clone())?;
@@ -156,7 +197,7 @@ impl Recorder<'_> {
     }
 
     fn is_lost(&self, content: &Content) -> bool {
-        self.images.of == *content && self.images.parts.is_none()
+        self.images.of == *content && self.images.difference.is_none()
     }
 
     fn save(
@@ -167,46 +208,49 @@ impl Recorder<'_> {
         point: Option<Point>,
         extents: &[Extent],
     ) -> Result<(), Error> {
+        let writes = self.saved.unsaved(head, extents);
         let Some(open) = &mut head.open else {
             return Ok(());
         };
-        let since = (head.id, head.point_at);
-        let is_saved = |range: &Range<u64>| {
-            self.saved.point == since && self.saved.ranges.gaps(range).is_empty()
+        let is_current = |found: &&Difference| {
+            let ranges = found.costs.iter().map(|(range, _)| range.clone());
+            self.images.of == content && ranges.eq(writes.iter().map(Overwrite::range))
         };
-        let ranges = extents
-            .iter()
-            .map(|one| one.offset..head.needed_below.min(one.offset + one.data.len() as u64));
-        let ranges = Vec::from_iter(ranges.filter(|range| !range.is_empty() && !is_saved(range)));
-        if ranges.is_empty() && point.is_none() {
+        let difference = self.images.difference.as_ref().filter(is_current);
+        if difference.is_none() && !writes.is_empty() {
+            self.outcome = Recorded::Needs(content, writes, format(tx)?);
             return Ok(());
         }
-        let parts = self
-            .images
-            .parts
-            .as_ref()
-            .filter(|_| self.images.of == content);
-        let images: Option<Vec<_>> = ranges
-            .iter()
-            .map(|range| Some(&parts?.get(range)?[..]))
-            .collect();
-        let Some(images) = images else {
-            self.outcome = Recorded::Needs(content, ranges);
-            return Ok(());
-        };
-        let header = undo::header(point, &ranges);
-        let batch = [vec![&header[..]], images].concat().concat();
-        let at = open.bytes;
-        open.bytes += batch.len() as u64;
-        open.peak = open.peak.max(point.map_or(0, |point| point.size));
-        tx.change_file(FileOp::Write(
-            records::file_id(&open.file)?,
-            at,
-            batch.into(),
-        ));
-        self.outcome = Recorded::Saved(since, ranges);
+        let (mut batches, mut costs) = (Vec::new(), Vec::new());
+        if let Some(point) = point {
+            let mut writer = Writer::new(format(tx)?);
+            writer.point(point);
+            (batches, open.peak) = (writer.finish(), open.peak.max(point.size));
+        }
+        if let Some(difference) = difference {
+            batches.extend_from_slice(&difference.batches);
+            costs.clone_from(&difference.costs);
+        }
+        if !batches.is_empty() {
+            let at = open.bytes;
+            open.bytes += batches.len() as u64;
+            tx.change_file(FileOp::Write(
+                records::file_id(&open.file)?,
+                at,
+                batches.into(),
+            ));
+        }
+        self.outcome = Recorded::Saved((head.id, head.point_at), costs);
         Ok(())
     }
+}
+
+/// The format that all servers read. The record of log time exists from the same feature level as the compact one.
+pub(crate) fn format(tx: &Transaction) -> Result<Format, Error> {
+    Ok(match tx.created_at(CLOCK.into())? {
+        Some(_) => Format::Compact,
+        None => Format::Plain,
+    })
 }
 
 fn content(database: &Database) -> Content {
@@ -241,6 +285,7 @@ fn push(tx: &mut Transaction, name: &Name, head: &Head, segment: Segment) -> Res
     history.segments.push(segment);
     let excess = history.segments.len().saturating_sub(SEGMENTS_MAX);
     remove_oldest(tx, &mut history, excess)?;
+    history.is_shortened |= excess > 0;
     store(tx, name, head.id, &history);
     Ok(())
 }
@@ -254,6 +299,7 @@ pub(super) fn remove(
     if let Some(head) = database.history.take() {
         let mut history = load(tx, name, &head)?;
         remove_oldest(tx, &mut history, usize::MAX)?;
+        history.is_shortened = false;
         store(tx, name, head.id, &history);
     }
     Ok(())
@@ -307,6 +353,8 @@ pub(super) fn keep_file(
             peak: point.size,
             is_whole: true,
             restored,
+            exact_from: Some(0),
+            coarse: None,
         };
         push(tx, name, &head, segment)?;
     }
@@ -341,7 +389,13 @@ pub(crate) fn switch(
 }
 
 /// Drops the oldest segments, up to the one with the file `last`.
-pub(crate) fn trim(tx: &mut Transaction, name: &Name, id: u64, last: &Bytes) -> Result<(), Error> {
+pub(crate) fn trim(
+    tx: &mut Transaction,
+    name: &Name,
+    id: u64,
+    last: &Bytes,
+    is_early: bool,
+) -> Result<(), Error> {
     let mut history: History = tx.get(key(name, id))?.unwrap_or_default();
     let Some(at) = history
         .segments
@@ -351,6 +405,7 @@ pub(crate) fn trim(tx: &mut Transaction, name: &Name, id: u64, last: &Bytes) -> 
         return Ok(());
     };
     remove_oldest(tx, &mut history, at + 1)?;
+    history.is_shortened = is_early;
     // Only then does it conflict with commits.
     if history.segments.is_empty() {
         if let Some(deleted) = &mut history.deleted {
@@ -385,7 +440,19 @@ pub(crate) fn truncate(tx: &mut Transaction, name: &Name) -> Result<(), Error> {
     Ok(())
 }
 
-/// Replaces the oldest segments by uploads.
+/// Makes the next commit begin a segment. Does nothing within a large commit.
+pub(crate) fn close(tx: &mut Transaction, name: &Name) -> Result<(), Error> {
+    let mut database = find(tx, name, Kind::SQLite)?.unwrap_or_default();
+    if let (Some(head), None) = (&mut database.history, &database.journal) {
+        let history = load(tx, name, head)?;
+        store(tx, name, head.id, &history);
+        head.open = None;
+        tx.put_before_writes(name, &database);
+    }
+    Ok(())
+}
+
+/// Replaces adjacent segments. The files of the new ones are uploads, or those of the old ones.
 pub(crate) fn rewrite(
     tx: &mut Transaction,
     name: &Name,
@@ -394,14 +461,20 @@ pub(crate) fn rewrite(
     new: &[Segment],
 ) -> Result<(), Error> {
     let mut history: History = tx.get(key(name, id))?.unwrap_or_default();
-    if !history.segments.starts_with(old) {
+    let Some(at) = (0..history.segments.len()).find(|at| history.segments[*at..].starts_with(old))
+    else {
         return Err(Error::Unavailable("the history has changed".into()));
+    };
+    let lacks = |all: &[Segment], one: &Segment| all.iter().all(|other| other.file != one.file);
+    for segment in old.iter().filter(|one| lacks(new, one)) {
+        tx.change_file(FileOp::Remove(records::file_id(&segment.file)?));
     }
-    remove_oldest(tx, &mut history, old.len())?;
-    for segment in new {
+    for segment in new.iter().filter(|one| lacks(old, one)) {
         uploads::take(tx, name, &segment.file)?;
     }
-    history.segments.splice(..0, new.iter().cloned());
+    history
+        .segments
+        .splice(at..at + old.len(), new.iter().cloned());
     store(tx, name, id, &history);
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! History and deleted databases take only space that nothing else needs. Each server counts them as free space, and removes
-//! them as its disk fills, always from the namespace that has the most.
+//! History and deleted databases take only space that nothing else needs. Each server removes them as its disk fills, in the order
+//! of [`super::shares`].
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -8,10 +8,17 @@ use std::time::{Duration, Instant};
 use euston_data::Error;
 use raft_store::{Revision, Store};
 
+use super::plan::{Planner, Step};
+use super::shares::{Disk, Part, Shares};
+use super::steps;
 use super::survey::{self, Item, Removal};
+use crate::catalog::Limits;
+use crate::decide::Capacity;
 use crate::log;
-use crate::space::{RECORD_BYTES_MAX, RESERVED_BYTES, Space};
+use crate::space::{self, RECORD_BYTES_MAX, Space};
 
+/// The disk is not measured during a rewrite, so larger ones are not attempted.
+const REWRITE_BYTES_MAX: u64 = 1 << 30;
 /// Items for which one more check uses the last survey, so that many databases cost little.
 const ITEMS_PER_CHECK: usize = 500;
 /// Room for a second copy is made only after this many checks, so that a large upload or transfer costs no history.
@@ -38,51 +45,68 @@ impl Shortened {
 /// What is kept, as of the last survey.
 #[derive(Default)]
 pub(crate) struct Kept {
-    space: Space,
+    shares: Shares,
+    /// The part that counts as free.
+    reclaimable: Space,
     revision: Revision,
     checks_left: usize,
-    /// Of the databases that are not deleted.
-    live_bytes: u64,
     checks_without_room: usize,
 }
 
-/// The measure of the resource that is short, if `kept` has too much of one. With `live_bytes`, a second copy of those and of
-/// `kept` must fit, which a member receives after it has fallen behind.
-fn shortage(
-    kept: Space,
-    free: Space,
-    disk_bytes: u64,
-    live_bytes: Option<u64>,
-) -> Option<fn(&Item) -> u64> {
-    let available = kept.bytes.saturating_add(free.bytes);
-    // By default, a node evicts pods and refuses writes to volumes when a tenth of its disk is free.
-    let room = available.saturating_sub((disk_bytes / 8).saturating_sub(RESERVED_BYTES));
-    let room = live_bytes
-        .map_or(room, |live| room.saturating_sub(live) / 2)
-        .max(disk_bytes / 100);
-    if kept.files > free.files || (kept.files > 0 && free.record_bytes < RECORD_BYTES_MAX / 4) {
-        Some(Item::files)
-    } else if kept.bytes > room.min(available / 4 * 3) {
-        Some(Item::bytes)
-    } else {
-        None
-    }
-}
-
-fn next_removal(items: &[Item], measure: fn(&Item) -> u64) -> Option<(&Item, Removal)> {
+/// The largest item of the namespace that has the most files.
+fn with_most_files(items: &[Item]) -> Option<&Item> {
     let mut totals = BTreeMap::<&str, u64>::new();
     for item in items {
-        *totals.entry(item.name.namespace()).or_default() += measure(item);
+        *totals.entry(item.name.namespace()).or_default() += item.files();
     }
-    let item = items
+    items
         .iter()
-        .max_by_key(|item| (totals.get(item.name.namespace()), measure(item)))?;
-    let removal = match item.history.segments.first() {
-        _ if item.can_truncate() => Removal::Truncate,
-        Some(oldest) => Removal::Trim(oldest.file.clone()),
-        None => Removal::Erase,
+        .max_by_key(|item| (totals.get(item.name.namespace()), item.files()))
+}
+
+async fn remove_oldest(store: &Store, item: &Item) -> Result<(), Error> {
+    let (removal, what) = match item.history.segments.first() {
+        _ if item.can_truncate() => return item.remove(store, &Removal::Truncate).await.map(drop),
+        Some(oldest) => (Removal::Trim(oldest.file.clone()), "the oldest history"),
+        None => (Removal::Evict, "a deleted database"),
     };
-    Some((item, removal))
+    if !item.remove(store, &removal).await? {
+        tracing::warn!(database = %item.name, "removed {what}, because this server is short of space");
+    }
+    Ok(())
+}
+
+/// Makes a history coarser if `free` bytes suffice for that, and otherwise shorter.
+async fn shrink(store: &Store, item: &Item, free: u64) -> Result<(), Error> {
+    let Some(head) = item.head() else {
+        return remove_oldest(store, item).await;
+    };
+    let age = |time: u64| head.changed_at.saturating_sub(time);
+    let period = age(item.history.since(head)) + 1;
+    let is_possible = |step: &Step| match step {
+        Step::Rewrite(_, range) => {
+            let bytes: u64 = item.history.segments[range.clone()]
+                .iter()
+                .map(|one| one.bytes)
+                .sum();
+            bytes <= free.min(REWRITE_BYTES_MAX)
+        }
+        Step::Close => free > 0,
+        _ => false,
+    };
+    let step = Planner::new(item, head, item.bytes() / 16 * 15, period, &age).next_step();
+    let capacity = Capacity {
+        limits: Limits {
+            database_bytes: u64::MAX,
+            namespace_bytes: u64::MAX,
+        },
+        used_by_others: 0,
+        disk_bytes: free,
+    };
+    match step.filter(is_possible) {
+        Some(step) => steps::perform(store, (item, head), step, &capacity).await,
+        None => remove_oldest(store, item).await,
+    }
 }
 
 impl Kept {
@@ -91,28 +115,29 @@ impl Kept {
         match free.bytes {
             0 => free,
             bytes => Space {
-                bytes: bytes.saturating_add(self.space.bytes),
-                files: free.files.saturating_add(self.space.files),
+                bytes: bytes.saturating_add(self.reclaimable.bytes),
+                files: free.files.saturating_add(self.reclaimable.files),
                 ..free
             },
         }
     }
 
-    fn survey(&mut self, store: &Store) -> Result<Vec<Item>, Error> {
+    fn survey(&mut self, store: &Store, disk_bytes: u64) -> Result<Vec<Item>, Error> {
         let revision = store.revision();
         let items = log::read_local(store, |tx| survey::items(tx, None))?;
-        self.space.bytes = items.iter().map(Item::bytes).sum();
-        self.space.files = items.iter().map(Item::files).sum();
-        self.live_bytes = items
-            .iter()
-            .flat_map(|item| &item.live)
-            .map(|one| one.size)
-            .sum();
+        self.shares.update(&items);
+        self.reclaimable.bytes = self.shares.reclaimable(disk_bytes);
+        self.reclaimable.files = items.iter().map(Item::files).sum();
         (self.revision, self.checks_left) = (revision, items.len() / ITEMS_PER_CHECK);
         Ok(items)
     }
 
-    /// Removes one part if this server's disk needs that, and returns whether it did.
+    fn lacks_files(&self, free: Space) -> bool {
+        let files = self.reclaimable.files;
+        files > free.files || (files > 0 && free.record_bytes < RECORD_BYTES_MAX / 4)
+    }
+
+    /// Takes one step if this server's disk needs that, and returns whether it did.
     pub(crate) async fn give_way(
         &mut self,
         store: &Store,
@@ -124,40 +149,53 @@ impl Kept {
         self.checks_left = self.checks_left.saturating_sub(1);
         let is_current = self.checks_left > 0 || self.revision == status.revision;
         if !is_current {
-            self.survey(store)?;
+            self.survey(store, disk_bytes)?;
         }
-        let members = store.members();
-        let with_copy = (members.len() > 1).then_some(self.live_bytes);
+        let (members, dir) = (store.members(), store.config().data_dir.clone());
+        let mut disk = Disk {
+            bytes: disk_bytes,
+            free: free.bytes,
+            needs_copy: members.len() > 1,
+            is_critical: free.bytes == 0
+                && log::blocking(move || space::is_critical(&dir))
+                    .await
+                    .map_err(log::file_error)?,
+        };
         let checks = std::mem::take(&mut self.checks_without_room) + 1;
+        if self.shares.excess(disk) == 0 {
+            self.shares.age_growth();
+        }
         // A server that is joining or receiving a copy must not cost the cluster its history.
         let votes = members
             .iter()
             .any(|one| one.id == status.member_id && !one.learner);
-        if !votes || shortage(self.space, free, disk_bytes, with_copy).is_none() {
+        if !votes || (!self.lacks_files(free) && self.shares.next(disk).is_none()) {
             return Ok(false);
         }
         log::barrier(store).await?;
         self.checks_without_room = checks;
-        let items = self.survey(store)?;
-        let measure = shortage(
-            self.space,
-            free,
-            disk_bytes,
-            with_copy.filter(|_| checks > CHECKS_WITHOUT_ROOM),
-        );
-        let Some((item, removal)) = measure.and_then(|measure| next_removal(&items, measure))
-        else {
-            return Ok(false);
-        };
-        if !item.remove(store, &removal).await? {
-            let what = if removal == Removal::Erase {
-                "a deleted database"
-            } else {
-                "the oldest history"
-            };
-            tracing::warn!(database = %item.name, "removed {what}, because this server is short of space");
+        disk.needs_copy &= checks > CHECKS_WITHOUT_ROOM;
+        let items = self.survey(store, disk_bytes)?;
+        if self.lacks_files(free)
+            && let Some(item) = with_most_files(&items)
+        {
+            return remove_oldest(store, item).await.map(|()| true);
         }
-        Ok(true)
+        let largest = self.shares.next(disk).and_then(|(namespace, part)| {
+            let own = items
+                .iter()
+                .filter(|item| item.name.namespace() == namespace);
+            own.max_by_key(|item| match part {
+                Part::History => item.history_bytes(),
+                Part::Deleted => item.bytes() - item.history_bytes(),
+            })
+        });
+        match largest {
+            Some(item) => Box::pin(shrink(store, item, free.bytes))
+                .await
+                .map(|()| true),
+            None => Ok(false),
+        }
     }
 }
 
@@ -169,54 +207,18 @@ mod tests {
     use crate::records::history::{History, Segment};
 
     #[test]
-    fn history_shrinks_before_disk_pressure_and_is_gone_before_the_disk_is_full() {
-        let space = |gib: u64, files| Space {
-            bytes: gib << 30,
-            files,
-            record_bytes: RECORD_BYTES_MAX,
-        };
-        for (kept, free, is_short) in [
-            (600, 300, false),
-            (700, 200, true),
-            (100, 130, false),
-            (100, 120, true),
-            (10, 50, false),
-            (1, 0, true),
-            (0, 0, false),
-        ] {
-            assert_eq!(
-                shortage(space(kept, 1), space(free, 9), 1000 << 30, None).is_some(),
-                is_short,
-                "{kept} {free}"
-            );
-        }
-        assert!(shortage(space(0, 10), space(900, 9), 1000 << 30, None).is_some());
-        let lacks_room = |live: u64| {
-            shortage(space(200, 1), space(500, 9), 1000 << 30, Some(live << 30)).is_some()
-        };
-        assert_eq!([170, 180].map(lacks_room), [false, true]);
-    }
-
-    #[test]
-    fn the_namespace_with_the_most_history_loses_it_first() {
+    fn the_namespace_with_the_most_files_loses_them_first() {
         let items = [("many", "a", 4), ("many", "b", 5), ("one", "c", 8)].map(
-            |(namespace, name, bytes)| Item {
+            |(namespace, name, files)| Item {
                 name: Name::new(namespace, name).unwrap(),
                 id: 0,
                 live: None,
                 history: History {
-                    segments: vec![Segment {
-                        file: name.into(),
-                        bytes,
-                        ..Segment::default()
-                    }],
-                    deleted: None,
+                    segments: vec![Segment::default(); files],
+                    ..History::default()
                 },
             },
         );
-        assert_eq!(
-            next_removal(&items, Item::bytes).unwrap().1,
-            Removal::Trim("b".into())
-        );
+        assert_eq!(with_most_files(&items).unwrap().name.name(), "b");
     }
 }

@@ -1,6 +1,6 @@
 //! Reads a past content of a SQLite database, while commits continue. Everything here blocks.
 
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read};
 
 use bytes::Bytes;
 use euston_data::log::CHUNK_BYTES;
@@ -11,27 +11,12 @@ use crate::decide::history;
 use crate::health::Subject;
 use crate::records::history::{Point, Segment};
 use crate::records::{self, Database};
-use crate::undo::{self, Interval, Overlay, Piece};
+use crate::undo::{self, Overlay};
 use crate::{damage, log};
 
-/// Open segments, which stay readable if they are dropped from the history.
-#[derive(Default)]
-pub(super) struct Sources(Vec<FileReader>);
-
-impl Sources {
-    pub(super) fn open(&mut self, store: &Store, segment: &Segment) -> io::Result<Vec<Interval>> {
-        let mut file =
-            store.open_file(records::file_id(&segment.file).map_err(io::Error::other)?)?;
-        let intervals = undo::index(&mut file, segment, self.0.len())?;
-        self.0.push(file);
-        Ok(intervals)
-    }
-
-    pub(super) fn read(&mut self, piece: &Piece, into: &mut [u8]) -> io::Result<()> {
-        let file = &mut self.0[piece.source];
-        file.seek(SeekFrom::Start(piece.position))?;
-        file.read_exact(into)
-    }
+/// The file stays readable if the segment is dropped from the history.
+pub(super) fn open(store: &Store, segment: &Segment) -> io::Result<FileReader> {
+    store.open_file(records::file_id(&segment.file).map_err(io::Error::other)?)
 }
 
 pub(crate) enum Lookup {
@@ -44,12 +29,19 @@ pub(crate) enum Lookup {
 
 pub(crate) struct Past {
     pub(crate) point: Point,
-    sources: Sources,
-    /// Those that are still to be read, the next one last.
-    pieces: Vec<Piece>,
-    /// `None` if the pieces cover everything.
-    present: Option<FileView>,
+    /// The start of the next content that can be restored.
+    pub(crate) next_from: u64,
+    /// Those that the overlay does not have yet.
+    segments: Vec<(FileReader, Segment)>,
+    overlay: Overlay,
+    base: Base,
     offset: u64,
+}
+
+/// The file that follows the segments.
+enum Base {
+    Present(FileView),
+    Replaced(FileReader),
 }
 
 pub(crate) fn read_error(name: &Name, error: io::Error) -> Error {
@@ -69,46 +61,67 @@ pub(crate) fn lookup(store: &Store, name: &Name, time: u64) -> io::Result<Lookup
         let database: Database = records::decode(value.clone()).ok()?;
         let head = database.history.filter(|_| database.journal.is_none())?;
         let history = log::read_local(store, |tx| history::load(tx, name, &head)).ok()?;
-        found = Some((head.changed_at, database.size, history.segments));
+        found = Some((head, database.size, history));
         records::file_id(&database.file).ok()
     };
-    let mut present = store.view_file(records::database(name), select)?;
-    let Some((changed_at, size, segments)) = found.filter(|_| present.is_some()) else {
+    let present = store.view_file(records::database(name), select)?;
+    let (Some(present), Some((head, size, history))) = (present, found) else {
         return Ok(Lookup::Changing);
     };
-    let (mut sources, mut overlay) = (Sources::default(), Overlay::default());
-    if time >= changed_at {
-        overlay.point = Some(Point {
-            from: changed_at,
-            until: u64::MAX,
-            size,
-            is_marked: false,
-        });
-    } else if let Some(first) = segments.iter().rposition(|one| one.first.from <= time) {
-        for segment in &segments[first..] {
-            for interval in sources.open(store, segment)? {
-                overlay.push(time, &interval);
-            }
+    let (mut base, mut segments) = (Base::Present(present), Vec::new());
+    let (point, next_from) = if time >= head.changed_at {
+        (
+            Point {
+                from: head.changed_at,
+                until: u64::MAX,
+                size,
+                is_marked: false,
+            },
+            u64::MAX,
+        )
+    } else if let Some(first) = history
+        .segments
+        .iter()
+        .rposition(|one| one.first.from <= time)
+    {
+        for segment in &history.segments[first..] {
+            let file = open(store, segment)?;
             if segment.is_whole {
-                present = None;
+                base = Base::Replaced(file);
                 break;
             }
+            segments.push((file, segment.clone()));
         }
-    }
-    let (Some(point), mut pieces) = (overlay.point, overlay.pieces) else {
+        let (point, next_from) = match segments.first_mut() {
+            Some((file, segment)) => undo::find_point(file, segment, time)?,
+            None => (history.segments[first].first, None),
+        };
+        (
+            point,
+            next_from.unwrap_or(history.start_of(first + 1, &head)),
+        )
+    } else {
         return Ok(Lookup::TooEarly);
     };
-    pieces.sort_unstable_by_key(|piece| std::cmp::Reverse(piece.range.start));
+    let overlay = Overlay::new(&store.config().data_dir, point);
     Ok(Lookup::Found(Box::new(Past {
         point,
-        sources,
-        pieces,
-        present,
+        next_from,
+        segments,
+        overlay,
+        base,
         offset: 0,
     })))
 }
 
 impl Past {
+    /// Reads the history, which may take long. Otherwise, the first chunk does that.
+    pub(crate) fn prepare(&mut self) -> io::Result<()> {
+        self.segments
+            .drain(..)
+            .try_for_each(|(file, segment)| self.overlay.push(file, &segment))
+    }
+
     pub(crate) fn next_chunk(&mut self) -> io::Result<Option<Bytes>> {
         const { assert!(CHUNK_BYTES == raft_store::internal::CHUNK_BYTES) };
         let (start, end) = (
@@ -118,16 +131,17 @@ impl Past {
         if start == end {
             return Ok(None);
         }
-        let present = self.present.as_mut().and_then(Iterator::next).transpose()?;
-        let mut chunk = Vec::from(present.unwrap_or_default());
+        self.prepare()?;
+        let mut chunk = match &mut self.base {
+            Base::Present(view) => Vec::from(view.next().transpose()?.unwrap_or_default()),
+            Base::Replaced(file) => {
+                let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+                file.take(end - start).read_to_end(&mut chunk)?;
+                chunk
+            }
+        };
         chunk.resize((end - start) as usize, 0);
-        while let Some(piece) = self.pieces.pop_if(|piece| piece.range.start < end) {
-            let within =
-                (piece.range.start - start) as usize..(piece.range.end.min(end) - start) as usize;
-            self.sources.read(&piece, &mut chunk[within])?;
-            self.pieces
-                .extend((piece.range.end > end).then(|| piece.part(end..piece.range.end)));
-        }
+        self.overlay.apply(start, &mut chunk)?;
         self.offset = end;
         Ok(Some(chunk.into()))
     }

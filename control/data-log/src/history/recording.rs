@@ -1,18 +1,17 @@
 //! Reads what a commit is about to overwrite. Its transaction then carries those bytes, so applying it reads no file.
 
 use std::collections::HashMap;
-use std::io::{self, Read, Seek, SeekFrom};
-use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use euston_data::{Error, Name};
-use raft_store::{FileId, Store};
+use raft_store::Store;
 
 use crate::catalog::Retention;
 use crate::decide::Transaction;
 use crate::decide::history::{Change, Images, Recorded, Recorder, Saved};
 use crate::health::Subject;
+use crate::undo::Difference;
 use crate::{damage, log, records};
 
 /// Each further attempt follows another change of the database's record.
@@ -90,19 +89,11 @@ pub(crate) async fn update<T>(
             Some(Ok(found @ (_, Recorded::Needs(..)))) => found,
             _ => log::update(store, run).await?,
         };
-        let (of, ranges) = match outcome {
+        let (of, writes, format) = match outcome {
             Recorded::Nothing => return Ok(value),
-            Recorded::Needs(of, ranges) => (of, ranges),
-            Recorded::Saved(point, ranges) => {
-                if saved.point != point {
-                    *saved = Saved {
-                        point,
-                        ..Saved::default()
-                    };
-                }
-                ranges
-                    .into_iter()
-                    .for_each(|range| saved.ranges.insert(range));
+            Recorded::Needs(of, writes, format) => (of, writes, format),
+            Recorded::Saved(point, costs) => {
+                saved.add(point, costs);
                 return Ok(value);
             }
         };
@@ -110,11 +101,12 @@ pub(crate) async fn update<T>(
             log::barrier(store).await?;
         }
         let (reader, file) = (store.clone(), records::file_id(&of.file)?);
-        let parts = log::blocking(move || read(&reader, file, ranges)).await;
-        let parts = match parts
+        let read =
+            log::blocking(move || Difference::read(reader.open_file(file)?, &writes, format)).await;
+        let difference = match read
             .map_err(|error| damage::read_error(Subject::Database(name.clone()), error))
         {
-            Ok(parts) => Some(parts),
+            Ok(difference) => Some(difference),
             // The file may have been replaced.
             Err(_) if attempt == 0 => continue,
             Err(error) if error.is_transient() => return Err(error),
@@ -123,24 +115,9 @@ pub(crate) async fn update<T>(
                 None
             }
         };
-        images = Images { of, parts };
+        images = Images { of, difference };
     }
     Err(Error::Unavailable(
         "the database has too many concurrent changes".into(),
     ))
-}
-
-fn read(
-    store: &Store,
-    file: FileId,
-    ranges: Vec<Range<u64>>,
-) -> io::Result<HashMap<Range<u64>, Vec<u8>>> {
-    let mut file = store.open_file(file)?;
-    let read = |range: Range<u64>| {
-        let mut data = vec![0; (range.end - range.start) as usize];
-        file.seek(SeekFrom::Start(range.start))?;
-        file.read_exact(&mut data)?;
-        Ok((range, data))
-    };
-    ranges.into_iter().map(read).collect()
 }

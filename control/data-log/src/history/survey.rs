@@ -8,7 +8,7 @@ use raft_store::{KeyRange, Store};
 
 use crate::decide::{Transaction, deleted, history};
 use crate::log;
-use crate::records::history::{HISTORIES, History, parse_key};
+use crate::records::history::{HISTORIES, Head, History, parse_key};
 use crate::records::{self, DATABASES, Database};
 
 /// A database and its history, of which either may be missing.
@@ -21,12 +21,16 @@ pub(crate) struct Item {
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Removal {
-    /// See [`history::trim`].
+    /// A [`history::trim`] after the retention time.
+    Expire(Bytes),
+    /// An early one.
     Trim(Bytes),
     /// See [`history::truncate`].
     Truncate,
     /// See [`deleted::erase`].
     Erase,
+    /// See [`deleted::evict`].
+    Evict,
 }
 
 /// The items of one namespace, or of all.
@@ -65,7 +69,26 @@ pub(crate) fn items(tx: &Transaction, namespace: Option<&str>) -> Result<Vec<Ite
     Ok(items)
 }
 
+/// A live database that has a history.
+pub(crate) fn item(tx: &mut Transaction, name: &Name) -> Result<Option<Item>, Error> {
+    let live: Option<Database> = tx.get(records::database(name))?;
+    let Some(head) = live.as_ref().and_then(|one| one.history.as_ref()) else {
+        return Ok(None);
+    };
+    Ok(Some(Item {
+        name: name.clone(),
+        id: head.id,
+        history: history::load(tx, name, head)?,
+        live,
+    }))
+}
+
 impl Item {
+    /// That of the live database.
+    pub(crate) fn head(&self) -> Option<&Head> {
+        self.live.as_ref()?.history.as_ref()
+    }
+
     /// The log time of the latest change, restore point or deletion.
     pub(crate) fn latest_time(items: &[Self]) -> u64 {
         let databases = items
@@ -96,7 +119,15 @@ impl Item {
         self.history.bytes() + former_end.unwrap_or(0) + self.deleted().map_or(0, |one| one.size)
     }
 
-    /// The same in files.
+    /// The part of [`Self::bytes`] that is not the content of a deleted database.
+    pub(crate) fn history_bytes(&self) -> u64 {
+        match self.live {
+            Some(_) => self.bytes(),
+            None => self.history.bytes(),
+        }
+    }
+
+    /// As [`Self::bytes`], in files.
     pub(crate) fn files(&self) -> u64 {
         self.history.segments.len() as u64 + self.deleted().map_or(0, |one| one.entries + 1)
     }
@@ -114,7 +145,9 @@ impl Item {
     pub(crate) async fn remove(&self, store: &Store, removal: &Removal) -> Result<bool, Error> {
         let (name, id) = (&self.name, self.id);
         log::update(store, |tx| match removal {
-            Removal::Trim(last) => history::trim(tx, name, id, last).map(|()| false),
+            Removal::Trim(last) => history::trim(tx, name, id, last, true).map(|()| false),
+            Removal::Expire(last) => history::trim(tx, name, id, last, false).map(|()| false),
+            Removal::Evict => deleted::evict(tx, name, id),
             Removal::Truncate => history::truncate(tx, name).map(|()| false),
             Removal::Erase => deleted::erase(tx, name, id),
         })

@@ -9,15 +9,18 @@ use super::Database;
 pub(crate) const HISTORIES: &str = "h/";
 const DELETED_CONTAINERS: &str = "x/c/";
 pub(crate) const DELETED_OBJECTS: &str = "x/o/";
+pub(crate) const EVICTIONS: &str = "x/e/";
 /// Exists once all servers have been seen to keep history.
 pub(crate) const ENABLED: &str = "history";
 pub(crate) const SECOND: u64 = 1_000_000;
+/// [`Coarse::is_protected`] counts only for this many of the latest points that have it.
+pub(crate) const PROTECTED_MAX: usize = 32;
 
 /// The part of a history that commits change, in the database's record. A server of an earlier release drops it with its
 /// first write, which ends the history instead of leaving a gap in it.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Head {
-    /// Names its [`History`], which exists only while it has segments.
+    /// Names its [`History`], which exists only while it is not empty.
     #[prost(fixed64, tag = "1")]
     pub(crate) id: u64,
     /// When the present content came to be.
@@ -50,6 +53,9 @@ pub(crate) struct History {
     pub(crate) segments: Vec<Segment>,
     #[prost(message, optional, tag = "2")]
     pub(crate) deleted: Option<Deleted>,
+    /// The last segments that were dropped had not expired.
+    #[prost(bool, tag = "3")]
+    pub(crate) is_shortened: bool,
 }
 
 /// A file in the format of [`crate::undo`], which begins with a point.
@@ -70,6 +76,22 @@ pub(crate) struct Segment {
     /// If a restore replaced it, the `from` of the restored point.
     #[prost(uint64, optional, tag = "6")]
     pub(crate) restored: Option<u64>,
+    /// Until the next segment, every second from this time on has a point. Earlier releases thinned segments without recording it.
+    #[prost(uint64, optional, tag = "7")]
+    pub(crate) exact_from: Option<u64>,
+    /// If it has been thinned, so that `first` is its only point.
+    #[prost(message, optional, tag = "8")]
+    pub(crate) coarse: Option<Coarse>,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Coarse {
+    /// Its point is marked, or precedes a burst of writes.
+    #[prost(bool, tag = "1")]
+    pub(crate) is_protected: bool,
+    /// The recent peak of the bytes per point at its end, by which the next burst is recognized.
+    #[prost(uint64, tag = "2")]
+    pub(crate) write_peak: u64,
 }
 
 /// A past content of a database.
@@ -106,6 +128,29 @@ pub(crate) struct Deleted {
     pub(crate) is_complete: bool,
     #[prost(bool, tag = "7")]
     pub(crate) is_erasing: bool,
+}
+
+/// A deleted database was erased early, for lack of space.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Eviction {
+    #[prost(string, tag = "1")]
+    pub(crate) namespace: String,
+    #[prost(string, tag = "2")]
+    pub(crate) name: String,
+    #[prost(string, tag = "3")]
+    pub(crate) namespace_uid: String,
+    #[prost(uint64, tag = "4")]
+    pub(crate) at: u64,
+    /// Until then, it should have been kept.
+    #[prost(uint64, tag = "5")]
+    pub(crate) expires_at: u64,
+}
+
+impl Point {
+    /// Whether a whole second lies between its end and the start of the next point.
+    pub(crate) fn misses_seconds(&self, next_from: u64) -> bool {
+        self.until.div_ceil(SECOND) < next_from.div_ceil(SECOND)
+    }
 }
 
 impl Deleted {
@@ -148,9 +193,28 @@ impl History {
 
     /// The earliest time that can be restored.
     pub(crate) fn since(&self, head: &Head) -> u64 {
+        self.start_of(0, head)
+    }
+
+    /// The start of a segment's first content; after the last segment, that of the present one.
+    pub(crate) fn start_of(&self, index: usize, head: &Head) -> u64 {
         self.segments
-            .first()
+            .get(index)
             .map_or(head.changed_at, |segment| segment.first.from)
+    }
+
+    /// The time from which every second can be restored.
+    pub(crate) fn exact_since(&self, head: &Head) -> u64 {
+        let ends_of_gaps =
+            self.segments
+                .iter()
+                .zip(1..)
+                .filter_map(|(segment, next)| match segment.coarse {
+                    Some(_) => Some(self.start_of(next, head))
+                        .filter(|end| segment.first.misses_seconds(*end)),
+                    None => segment.exact_from,
+                });
+        ends_of_gaps.fold(self.since(head), u64::max)
     }
 
     /// Its files, apart from objects.

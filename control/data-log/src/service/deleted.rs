@@ -11,6 +11,7 @@ use crate::decide::{self, Transaction, deleted};
 use crate::history::recording::time;
 use crate::history::survey::Item;
 use crate::log;
+use crate::records::history::{EVICTIONS, Eviction};
 
 /// A deleted database that is still kept.
 #[derive(Clone, Debug)]
@@ -34,7 +35,40 @@ pub struct DeletedSummary {
     pub is_recoverable: bool,
 }
 
+/// A deleted database that was erased early, because a server was short of space.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct EvictionSummary {
+    /// Its name.
+    pub name: Name,
+    /// When it was erased.
+    pub at: SystemTime,
+}
+
 impl Service {
+    /// The evicted databases of existing namespaces that would otherwise still be kept, the oldest first.
+    pub async fn evictions(&self) -> Result<Vec<EvictionSummary>, Error> {
+        let Some(store) = self.store_if_created().await? else {
+            return Ok(Vec::new());
+        };
+        let (timeline, mut all) = (self.timeline().await?, Vec::new());
+        let found = log::read(&store, |tx| {
+            tx.list::<Eviction>(raft_store::KeyRange::prefix(EVICTIONS), 0)
+        });
+        for (_, one) in found.await? {
+            if let Ok(name) = Name::new(&one.namespace, &one.name)
+                && timeline.now < one.expires_at
+                && self.0.catalog.origin(&name).await?.namespace_uid == one.namespace_uid
+            {
+                all.push(EvictionSummary {
+                    name,
+                    at: time(timeline.date(one.at)),
+                });
+            }
+        }
+        Ok(all)
+    }
+
     /// Those of one namespace or of all, by name and then the newest first.
     pub async fn deleted(&self, namespace: Option<&str>) -> Result<Vec<DeletedSummary>, Error> {
         let (mut items, timeline) = (self.items(namespace).await?, self.timeline().await?);

@@ -1,9 +1,8 @@
-//! Restoring SQLite databases, and the maintenance of history.
+//! Describing the history of SQLite databases, and restoring them.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
 use euston_data::{Error, Kind, Name};
 use futures::{StreamExt, TryStreamExt, stream};
 use raft_store::Store;
@@ -11,13 +10,12 @@ use tokio::time::Instant;
 
 use super::Service;
 use crate::catalog::Retention;
-use crate::decide::{self, Transaction, deleted, history};
-use crate::history::budget::{self, Age};
+use crate::decide::{self, Transaction, history};
 use crate::history::past::{self, Lookup, Past};
 use crate::history::recording::{micros, time};
-use crate::history::survey::{self, Item, Removal};
+use crate::history::survey::{self, Item};
 use crate::records::history::{ENABLED, SECOND};
-use crate::{damage, log, records, space, transfer};
+use crate::{log, space, transfer};
 
 /// The first [`raft_store::FEATURE_LEVEL`] with history.
 const SINCE_FEATURE_LEVEL: u32 = 7;
@@ -34,6 +32,12 @@ pub struct HistorySummary {
     pub name: Name,
     /// The earliest time that can be restored.
     pub since: SystemTime,
+    /// From this time on, every second can be restored.
+    pub exact_since: SystemTime,
+    /// Whether `exact_since` is within the retention time, and earlier times have only some points.
+    pub is_coarse: bool,
+    /// Whether a part within the retention time has been removed.
+    pub is_shortened: bool,
     /// What it takes on each server.
     pub bytes: u64,
 }
@@ -44,6 +48,8 @@ pub struct HistorySummary {
 pub struct Restored {
     /// The time of the content. It is before the requested one where the history is coarser.
     pub time: SystemTime,
+    /// If `time` is not the requested one, the next time that can be restored.
+    pub next: Option<SystemTime>,
     /// The size of the content.
     pub size: u64,
     /// The time that restores the replaced content.
@@ -136,6 +142,25 @@ impl Service {
         }
     }
 
+    /// A history that a full disk has spared continues, because another namespace has filled that.
+    pub(super) async fn retention_for_commit(
+        &self,
+        store: &Store,
+        name: &Name,
+    ) -> Result<Option<Retention>, Error> {
+        let retention = self.retention(store, name).await?;
+        let is_spared = |tx: &mut Transaction| {
+            Ok(survey::item(tx, name)?.is_some_and(|item| !item.history.segments.is_empty()))
+        };
+        if retention.is_none()
+            && log::read_local(store, is_spared)?
+            && self.outdated_for_history(false).is_none()
+        {
+            return self.0.catalog.retention(name).await;
+        }
+        Ok(retention)
+    }
+
     pub(super) async fn items(&self, namespace: Option<&str>) -> Result<Vec<Item>, Error> {
         match self.store_if_created().await? {
             Some(store) => log::read(&store, |tx| survey::items(tx, namespace)).await,
@@ -146,20 +171,25 @@ impl Service {
     /// The histories in one namespace, or in all.
     pub async fn histories(&self, namespace: Option<&str>) -> Result<Vec<HistorySummary>, Error> {
         let timeline = self.timeline().await?;
-        let summary = |item: Item| {
-            let since = item.history.since(item.live.as_ref()?.history.as_ref()?);
-            Some(HistorySummary {
+        let mut all = Vec::new();
+        for item in self.items(namespace).await? {
+            let Some(head) = item.head() else { continue };
+            let (since, exact_since) = (item.history.since(head), item.history.exact_since(head));
+            let retention = match exact_since > since || item.history.is_shortened {
+                true => self.0.catalog.retention(&item.name).await?,
+                false => None,
+            };
+            let is_retained = |time| retention.is_some_and(|one| timeline.age(time) < one.micros());
+            all.push(HistorySummary {
                 since: time(timeline.date(since)),
+                exact_since: time(timeline.date(exact_since)),
+                is_coarse: exact_since > since && is_retained(exact_since),
+                is_shortened: item.history.is_shortened && is_retained(since),
                 bytes: item.bytes(),
                 name: item.name,
-            })
-        };
-        Ok(self
-            .items(namespace)
-            .await?
-            .into_iter()
-            .filter_map(summary)
-            .collect())
+            });
+        }
+        Ok(all)
     }
 
     /// A time that restores exactly the present content, and that thinning keeps. `None` without a history or a database.
@@ -226,10 +256,10 @@ impl Service {
         {
             (to, found) = (*other, self.past(name, *other, timeline.now).await);
         }
-        let Some(past) = found? else {
+        let Some(mut past) = found? else {
             return Ok(None);
         };
-        let (point, mut undo) = (past.point, None);
+        let (point, next_from, mut undo) = (past.point, past.next_from, None);
         times.push(probable);
         times.retain(|other| *other != to && !(point.from..point.until).contains(other));
         if point.until != u64::MAX && timeline.is_postdated(point.until) {
@@ -238,6 +268,9 @@ impl Service {
         let date_of = |at: u64| time(timeline.date(at));
         let bounds = times.iter().min().zip(times.iter().max());
         if let Some(target) = target {
+            // Before the upload begins, which expires if it is idle.
+            let prepared = log::blocking(move || past.prepare().map(|()| past)).await;
+            let past = prepared.map_err(|error| past::read_error(name, error))?;
             let chunks = stream::try_unfold(past, |mut past| {
                 log::blocking(move || Ok(past.next_chunk()?.map(|chunk| (chunk, past))))
             });
@@ -254,109 +287,12 @@ impl Service {
                 true => time(date),
                 false => date_of(point.until.saturating_sub(1)),
             },
+            next: (to >= point.until).then(|| date_of(next_from)),
             size: point.size,
             undo: undo.map(date_of),
             uncertain: bounds
                 .map(|(first, last)| (date_of(to.min(*first)), date_of(to.max(*last)))),
             is_measured: timeline.is_measured_since(to),
         }))
-    }
-
-    /// Brings every history one step closer to its limits, erases what has been kept for its retention while servers ran, and
-    /// finishes interrupted operations. One server calls it every few seconds. Returns the number of databases, or the last error.
-    pub async fn maintain_history_by_age(&self) -> Result<usize, Error> {
-        let (items, timeline) = (self.items(None).await?, self.timeline().await?);
-        let latest = Item::latest_time(&items);
-        if latest > timeline.now && timeline.is_postdated(latest) {
-            self.0.clock.skip_past(&self.store().await?, latest).await?;
-        }
-        self.maintain_all(&items, &|time| timeline.age(time)).await
-    }
-
-    /// As [`Service::maintain_history_by_age`], but trusts the calendar: it erases what has expired by `now`.
-    pub async fn maintain_history(&self, now: SystemTime) -> Result<usize, Error> {
-        let (items, timeline) = (self.items(None).await?, self.timeline().await?);
-        self.maintain_all(&items, &|time| {
-            micros(now).saturating_sub(timeline.date(time))
-        })
-        .await
-    }
-
-    async fn maintain_all(&self, items: &[Item], age: Age<'_>) -> Result<usize, Error> {
-        let mut result = Ok(items.len());
-        for item in items {
-            let store = self.store().await?;
-            if let Err(error) = Box::pin(self.maintain(&store, item, age)).await {
-                log::barrier(&store).await?;
-                result = Err(error);
-            }
-            tokio::task::coop::consume_budget().await;
-        }
-        result
-    }
-
-    async fn maintain(&self, store: &Store, item: &Item, age: Age<'_>) -> Result<(), Error> {
-        let (name, segments, damaged) = (&item.name, &item.history.segments, damage::files(store));
-        let is_lost =
-            |file: &Bytes| records::file_id(file).is_ok_and(|id| damaged.get(&id) == Some(&true));
-        let trim =
-            |last: Bytes| async move { item.remove(store, &Removal::Trim(last)).await.map(drop) };
-        // Every earlier point may need it.
-        if let Some(at) = segments.iter().rposition(|segment| is_lost(&segment.file)) {
-            tracing::warn!(database = %name, "removing history of which no server has an intact copy");
-            return trim(segments[at].file.clone()).await;
-        }
-        let Some(database) = &item.live else {
-            let what = match &item.history.deleted {
-                None => "a history that had ended",
-                Some(one) if one.is_erasing => "the rest of a deleted database",
-                Some(one) if is_lost(&one.database.file) => {
-                    "a deleted database without an intact copy"
-                }
-                Some(one) if age(one.at) < one.retention() => return Ok(()),
-                Some(one) if one.is_complete => "a deleted database after its retention time",
-                Some(_) => "an abandoned import",
-            };
-            while item.remove(store, &Removal::Erase).await? {}
-            tracing::info!(database = %name, "erased {what}");
-            return Ok(());
-        };
-        if database.incoming.is_some() {
-            while log::update(store, |tx| deleted::continue_move(tx, name)).await? {}
-        }
-        if database.is_deleting || !self.0.catalog.has_object(name) {
-            return Ok(());
-        }
-        let retention = match database.history {
-            // While the cluster keeps none, an existing history lasts until the next write.
-            Some(_) => self.0.catalog.retention(name).await?,
-            // Also for a blob store, so that the cluster records that it keeps deleted ones.
-            None => self.retention(store, name).await?,
-        };
-        match (&database.history, retention) {
-            (Some(head), Some(retention)) => {
-                let retention = budget::with_grace(item, head, retention, age);
-                if let Some(last) = budget::expired(segments, head, retention, age) {
-                    trim(last.file.clone()).await?;
-                    tracing::info!(database = %name, "erased history after its retention time");
-                } else if item.can_truncate() {
-                    item.remove(store, &Removal::Truncate).await?;
-                } else if budget::is_exceeded(item, head, retention) {
-                    let capacity = self.capacity(store, name).await?;
-                    let now = head.changed_at.saturating_add(age(head.changed_at));
-                    budget::shrink(store, (item, head), retention, now, &capacity).await?;
-                }
-            }
-            (None, retention) if retention.is_none() || database.is_blobs || database.size == 0 => {
-            }
-            (_, retention) => {
-                let change = self.change(store, retention).await?;
-                log::update(store, |tx| history::switch(tx, name, &change, false)).await?;
-                if retention.is_none() {
-                    tracing::info!(database = %name, "erased a history that was turned off");
-                }
-            }
-        }
-        Ok(())
     }
 }

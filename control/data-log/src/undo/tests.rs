@@ -1,89 +1,82 @@
-use std::io::Cursor;
+use std::io::{self, Cursor};
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
-use crate::records::history::SECOND;
+use crate::records::history::{Point, Segment};
 
-fn read(bytes: &[u8]) -> io::Result<Vec<Interval>> {
-    let segment = Segment {
-        bytes: bytes.len() as u64,
-        ..Segment::default()
-    };
-    index(Cursor::new(bytes), &segment, 0)
+/// The points, and the saved bytes with their offsets.
+type Decoded = (Vec<Point>, Vec<(u64, u8)>);
+
+fn decode(data: &[u8], bytes: usize) -> io::Result<Decoded> {
+    let (mut all, segment) = (
+        Decoded::default(),
+        Segment {
+            bytes: bytes as u64,
+            ..Segment::default()
+        },
+    );
+    read(Cursor::new(data), &segment, &mut |entry| {
+        match entry {
+            Entry::Point(point) => all.0.push(point),
+            Entry::Saved(offset, data) => all.1.extend((offset..).zip(data.iter().copied())),
+        }
+        Ok(())
+    })?;
+    Ok(all)
 }
 
-/// A segment with a random write in each second, and the content before each and after the last.
-fn random_log(random: &mut StdRng, seconds: u64) -> (Vec<u8>, Vec<Vec<u8>>) {
-    let (mut log, mut contents, mut file) = (Vec::new(), Vec::new(), vec![0; 300]);
-    for second in 0..seconds {
-        contents.push(file.clone());
-        let start = random.random_range(0..200);
-        let end = start + random.random_range(0..100);
-        let point = Point {
-            from: second * SECOND,
-            until: (second + 1) * SECOND,
-            size: 300,
-            is_marked: second == 7,
-        };
-        log.extend(header(
-            Some(point),
-            std::slice::from_ref(&(start as u64..end as u64)),
-        ));
-        log.extend(&file[start..end]);
-        random.fill(&mut file[start..end]);
-    }
-    contents.push(file);
-    (log, contents)
-}
-
-#[test]
-fn thinning_keeps_the_first_the_marked_and_the_recent_points_and_each_is_exact() {
-    for seed in 0..5 {
-        let (log, contents) = random_log(&mut StdRng::seed_from_u64(seed), 2000);
-        let thinned = |bytes_max| thin(read(&log).unwrap(), 2000 * SECOND, bytes_max);
-        assert_eq!(
-            (thinned(u64::MAX).unwrap().len(), thinned(300)),
-            (2000, None)
+/// Has batches of both formats.
+fn random_segment(random: &mut StdRng, ranges: usize, length_max: usize) -> (Vec<u8>, Decoded) {
+    let (mut segment, mut all) = (Vec::new(), Decoded::default());
+    for format in [Format::Plain, Format::Compact] {
+        let (mut writer, point) = (
+            Writer::new(format),
+            Point {
+                from: random.random(),
+                ..Point::default()
+            },
         );
-        let kept = thinned(log.len() as u64 / 4).unwrap();
-        let seconds = Vec::from_iter(kept.iter().map(|one| one.point.from / SECOND));
-        assert!(
-            [0, 7, 1990, 1991, 1999]
-                .iter()
-                .all(|second| seconds.contains(second)),
-            "seed {seed}: {seconds:?}"
-        );
-        for second in seconds {
-            let (mut overlay, mut file) = (Overlay::default(), contents[2000].clone());
-            kept.iter()
-                .for_each(|one| overlay.push(second * SECOND, one));
-            for piece in overlay.pieces {
-                let saved = &log[piece.position as usize..][..piece.bytes() as usize];
-                file[piece.range.start as usize..][..saved.len()].copy_from_slice(saved);
+        writer.point(point);
+        all.0.push(point);
+        for _ in 0..ranges {
+            let (offset, mut data) = (
+                random.random_range(0..1 << 39),
+                vec![7; random.random_range(0..length_max)],
+            );
+            if random.random() {
+                random.fill(&mut data[..]);
             }
-            assert!(
-                file == contents[second as usize],
-                "seed {seed}, second {second}"
-            );
+            writer.save(offset, &data);
+            all.1.extend((offset..).zip(data));
         }
+        segment.extend(writer.finish());
+    }
+    (segment, all)
+}
+
+#[test]
+fn a_segment_is_read_as_it_was_written_or_not_at_all() {
+    let mut random = StdRng::seed_from_u64(0);
+    for (ranges, length_max) in [(0, 1), (3, 10), (20_000, 5), (3, 600_000)] {
+        let (segment, expected) = random_segment(&mut random, ranges, length_max);
+        assert!(
+            decode(&segment, segment.len()).unwrap() == expected,
+            "{ranges}"
+        );
+        assert!(decode(&segment, segment.len() - 1).is_err());
+        assert!(decode(&segment, segment.len() + 1).is_err());
     }
 }
 
 #[test]
-fn the_index_of_an_altered_segment_stays_within_it() {
+fn an_altered_segment_stays_within_the_largest_file() {
     let mut random = StdRng::seed_from_u64(0);
-    for round in 0..3000 {
-        let (mut log, _) = random_log(&mut random, 2);
-        let at = random.random_range(0..log.len());
-        log[at] = random.random();
-        log.truncate(log.len() - round % 2);
-        for piece in read(&log).into_iter().flatten().flat_map(|one| one.pieces) {
-            assert!(
-                piece.position + piece.bytes() <= log.len() as u64,
-                "round {round}"
-            );
-        }
+    for _ in 0..3000 {
+        let (mut segment, _) = random_segment(&mut random, 2, 300);
+        let at = random.random_range(0..segment.len());
+        segment[at] = random.random();
+        crate::fuzz::history_segment(&segment);
     }
 }

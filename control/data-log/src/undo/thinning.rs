@@ -1,77 +1,87 @@
-//! Makes a history smaller by dropping points. A page that changed in several merged intervals is then stored once.
+//! Chooses the points that stay when exact history becomes coarse. No I/O.
 
-use super::{Interval, Piece, Ranges};
+use crate::records::history::{PROTECTED_MAX, Point, SECOND};
 
-/// The distance between kept points is at least their age divided by one of these. The first keeps all.
-const DENSITIES: [u64; 7] = [u64::MAX, 4096, 1024, 256, 64, 16, 4];
-/// An estimate of a point's header.
-const POINT_BYTES: u64 = 32;
+/// A burst begins with a point after which this many times the recent peak is saved.
+const BURST_FACTOR: f64 = 4.0;
+const BURST_BYTES_MIN: u64 = 1024;
+/// With [`BURST_FACTOR`], a repetition within an hour belongs to the same burst.
+const PEAK_HALF_LIFE: u64 = 1800 * SECOND;
+/// Closer points are in one run of writes.
+const ADJACENT: u64 = 2 * SECOND;
+/// The number of points that stay for a large write alone.
+const LARGE_MAX: u64 = 8;
 
-/// The densest form of consecutive intervals that takes at most `bytes_max`. The first point and the marked ones stay.
-pub(crate) fn thin(
-    mut intervals: Vec<Interval>,
-    now: u64,
-    bytes_max: u64,
-) -> Option<Vec<Interval>> {
-    drop_what_restores_kept(&mut intervals);
-    let bytes =
-        |interval: &Interval| POINT_BYTES + interval.pieces.iter().map(Piece::bytes).sum::<u64>();
-    let mut forms = DENSITIES
-        .iter()
-        .map(|density| merge(&intervals, now, *density));
-    forms.find(|form| form.iter().map(bytes).sum::<u64>() <= bytes_max)
+#[derive(Default)]
+pub(super) struct Selection {
+    spacing: u64,
+    large_bytes: u64,
+    large_count: u64,
+    /// The most bytes after one point, decaying with time.
+    pub(super) peak: f64,
+    /// The same without the previous point, whose second may have had only the start of a burst.
+    earlier_peak: f64,
+    previous: Option<(Point, u64)>,
+    ordinary: Vec<Point>,
+    protected: Vec<Point>,
 }
 
-/// A restore replaces the whole file, but changes only what had changed since the restored point.
-fn drop_what_restores_kept(intervals: &mut [Interval]) {
-    for at in 0..intervals.len() {
-        let Some(restored) = intervals[at].restored.take() else {
-            continue;
-        };
-        let Some(target) = intervals[..=at]
-            .iter()
-            .position(|one| one.point.from == restored)
-        else {
-            continue;
-        };
-        let (mut changed, mut same) = (Ranges::default(), Ranges::default());
-        for piece in intervals[target..at].iter().flat_map(|one| &one.pieces) {
-            changed.insert(piece.range.clone());
+impl Selection {
+    /// For segments of `bytes` that follow a `peak`. One point stays for each `spacing`.
+    pub(super) fn new(spacing: u64, bytes: u64, peak: u64) -> Self {
+        Self {
+            spacing,
+            large_bytes: bytes / LARGE_MAX,
+            peak: peak as f64,
+            ..Self::default()
         }
-        for gap in changed.gaps(&(0..intervals[target].point.size)) {
-            same.insert(gap);
-        }
-        let pieces = &mut intervals[at].pieces;
-        *pieces = pieces
-            .iter()
-            .flat_map(|piece| piece.uncovered(&mut same))
-            .collect();
     }
-}
 
-fn merge(intervals: &[Interval], now: u64, density: u64) -> Vec<Interval> {
-    let (mut kept, mut covered) = (Vec::<Interval>::new(), Ranges::default());
-    for &Interval {
-        point, ref pieces, ..
-    } in intervals
-    {
-        let distance = now.saturating_sub(point.until) / density;
-        let is_far = |last: &Interval| point.until.saturating_sub(last.point.until) >= distance;
-        if point.is_marked || kept.last().is_none_or(is_far) {
-            kept.push(Interval {
-                point,
-                pieces: Vec::new(),
-                restored: None,
-            });
-            covered = Ranges::default();
+    /// Adds the next point, with the bytes that were saved after it.
+    pub(super) fn push(&mut self, point: Point, bytes: u64) {
+        let (before, bytes_before) = self
+            .previous
+            .map_or((point.from, 0), |(one, bytes)| (one.until, bytes));
+        let pause = point.until.saturating_sub(before);
+        self.peak *= (-(pause as f64) / PEAK_HALF_LIFE as f64).exp2();
+        let adjacent = self
+            .previous
+            .map(|(one, _)| one)
+            .filter(|one| pause < ADJACENT && self.protected.last() != Some(one));
+        let usual = if adjacent.is_some() {
+            self.earlier_peak
+        } else {
+            self.peak
+        };
+        if point.is_marked {
+            self.protected.push(point);
+        } else if bytes >= BURST_BYTES_MIN && bytes as f64 > BURST_FACTOR * usual {
+            self.protected.extend(adjacent.into_iter().chain([point]));
         }
-        if let Some(last) = kept.last_mut() {
-            last.pieces.extend(
-                pieces
-                    .iter()
-                    .flat_map(|piece| piece.uncovered(&mut covered)),
-            );
+        self.protected
+            .drain(..self.protected.len().saturating_sub(PROTECTED_MAX));
+
+        let is_large =
+            bytes > self.large_bytes.max(2 * bytes_before) && self.large_count < LARGE_MAX;
+        self.large_count += u64::from(is_large);
+        let is_far = |last: &Point| point.until.saturating_sub(last.until) >= self.spacing;
+        if is_large || self.ordinary.last().is_none_or(is_far) {
+            self.ordinary.push(point);
         }
+
+        self.earlier_peak = self.peak;
+        // A migration or an import says nothing about the usual load.
+        if !point.is_marked {
+            self.peak = self.peak.max(bytes as f64);
+        }
+        self.previous = Some((point, bytes));
     }
-    kept
+
+    pub(super) fn is_protected(&self, point: &Point) -> bool {
+        self.protected.contains(point)
+    }
+
+    pub(super) fn keeps(&self, point: &Point) -> bool {
+        self.ordinary.contains(point) || self.is_protected(point)
+    }
 }

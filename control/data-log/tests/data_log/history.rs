@@ -5,17 +5,26 @@ use std::time::{Duration, SystemTime};
 use euston_data::log::{Call, ListObjects, ObjectName, PutObject, ReadObject, Release};
 use euston_data::{Error, Name};
 use futures::future::ok;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 
 use crate::cluster::{Owner, Server, Site, WEEK, data_files, file_count, flip, name};
 
 const PAGE: usize = 4096;
+
+/// Pages that cannot be compressed.
+fn noise(seed: u64, pages: usize) -> Vec<u8> {
+    let mut data = vec![0; pages * PAGE];
+    StdRng::seed_from_u64(seed).fill(&mut data[..]);
+    data
+}
 
 async fn start(site: &Site, pages: usize) -> (Server, Owner) {
     let server = site.start(1).await.remove(0);
     let mut owner = Owner::take(&server, "a", &name("app")).await;
     server.keeps_history().await;
     let mut content = b"SQLite format 3\0\x10\0".to_vec();
-    content.resize(pages * PAGE, 1);
+    content.extend(&noise(0, pages)[content.len()..]);
     owner.append(&server, &content).await.unwrap();
     (server, owner)
 }
@@ -47,16 +56,14 @@ async fn history_takes_the_changed_pages_and_is_thinned_before_it_is_shortened()
             marks.push((server.mark(&app).await, owner.content.clone()));
         }
         server.data.grant(&app, "a").await.unwrap();
-        for _ in 0..2 {
-            owner
-                .write(&server, (PAGE, &[round; PAGE]), false)
-                .await
-                .unwrap();
-        }
+        owner
+            .write(&server, (PAGE, &noise(round + 1, 1)), false)
+            .await
+            .unwrap();
     }
     assert!((120..200).contains(&pages().await));
     maintain(&server, WEEK / 2).await;
-    assert!(pages().await < 20);
+    assert!(pages().await < 100 && !server.history(&app).await.is_shortened);
 
     // The files that restores replace exceed the budget, but differ in one page.
     let token = owner.ownership.token.clone();
@@ -70,7 +77,7 @@ async fn history_takes_the_changed_pages_and_is_thinned_before_it_is_shortened()
         marks.push((restored.unwrap().unwrap().undo.unwrap(), before));
     }
     maintain(&server, Duration::ZERO).await;
-    assert!(pages().await < 30);
+    assert!(pages().await < 100);
     for (time, content) in &marks {
         assert!(content_at(&server, &app, *time).await.as_ref() == Some(content));
     }
@@ -79,13 +86,14 @@ async fn history_takes_the_changed_pages_and_is_thinned_before_it_is_shortened()
     for round in 0..3 {
         marks.push((server.mark(&app).await, owner.content.clone()));
         owner
-            .write(&server, (PAGE, &vec![round; 79 * PAGE]), false)
+            .write(&server, (PAGE, &noise(round + 200, 79)), false)
             .await
             .unwrap();
     }
     maintain(&server, Duration::ZERO).await;
     let (time, content) = marks.pop().unwrap();
     assert_eq!(pages().await, 79);
+    assert!(server.history(&app).await.is_shortened);
     assert!(content_at(&server, &app, marks[0].0).await.is_none());
     assert!(content_at(&server, &app, time).await == Some(content));
 }
@@ -224,4 +232,32 @@ async fn a_marked_change_above_the_budget_can_be_undone_for_an_hour() {
     assert!(content_at(&server, &app, time).await == Some(before));
     maintain(&server, Duration::from_secs(3700)).await;
     assert!(content_at(&server, &app, time).await.is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_histories_of_a_namespace_share_four_times_its_quota() {
+    let site = Site::with_history(180, 1 << 40);
+    let (server, first) = start(&site, 10).await;
+    server.catalog.limits.lock().unwrap().namespace_bytes = 20 * PAGE as u64;
+    let mut owners = [first, Owner::take(&server, "a", &name("second")).await];
+    for round in 1..9 {
+        for owner in &mut owners {
+            server.data.grant(&owner.name, "a").await.unwrap();
+            owner
+                .write(&server, (PAGE, &noise(round, 9)), false)
+                .await
+                .unwrap();
+        }
+    }
+    maintain(&server, Duration::ZERO).await;
+    let all = server.data.histories(None).await.unwrap();
+    assert!(
+        all.iter()
+            .all(|one| !one.is_shortened && one.bytes >= 18 * PAGE as u64),
+        "{all:?}"
+    );
+    assert!(
+        all.iter().map(|one| one.bytes).sum::<u64>() <= 80 * PAGE as u64,
+        "{all:?}"
+    );
 }

@@ -64,7 +64,7 @@ async fn every_restore_equals_what_plain_sqlite_had_at_that_time() {
 
 async fn run(seed: u64) {
     let (site, app, mut random) = (
-        Site::with_history(80, 5 << 20),
+        Site::with_history(80, [1250 << 10, 300 << 10][seed as usize % 2]),
         name("app"),
         StdRng::seed_from_u64(seed),
     );
