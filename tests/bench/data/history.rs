@@ -81,6 +81,60 @@ pub(super) async fn inserts(
     Ok(())
 }
 
+/// The history that an update of one row adds, at about ten commits a second.
+pub(super) async fn updates(group: &mut Group, rows: &mut Rows) -> anyhow::Result<()> {
+    const UPDATES: u32 = 100;
+    let address = Box::pin(group.serve(SQL, Agent::First, Storage::Replicated("updated"))).await?;
+    for (table, note) in [
+        ("wide", "randomblob(3900)"),
+        ("narrow", "hex(randomblob(20))"),
+    ] {
+        execute(
+            address,
+            &format!("CREATE TABLE {table} (id INTEGER PRIMARY KEY, price, rank, note)"),
+        )
+        .await?;
+        let fill = format!(
+            "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000) INSERT INTO {table} SELECT i, 7, random(), {note} FROM n"
+        );
+        execute(address, &fill).await?;
+    }
+    execute(address, "CREATE INDEX ranks ON narrow (rank)").await?;
+    for (what, change) in [
+        (
+            "an integer, one row per page",
+            "wide SET price = price + 1000",
+        ),
+        ("an integer, small rows", "narrow SET price = price + 1"),
+        ("an indexed integer", "narrow SET rank = random()"),
+        ("a text that grows", "narrow SET note = note || 'more'"),
+    ] {
+        // Pages that are newer than the last point are not saved.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let before = history_bytes(group, "updated").await?.unwrap_or(0);
+        for number in 0..UPDATES {
+            execute(
+                address,
+                &format!("UPDATE {change} WHERE id = {}", number * 1237 % 2000 + 1),
+            )
+            .await?;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        let added = history_bytes(group, "updated")
+            .await?
+            .context("history is off")?
+            .saturating_sub(before);
+        rows.push(
+            &format!("history per update of {what}"),
+            Figure::Amount {
+                value: added as f64 / f64::from(UPDATES),
+                unit: "bytes",
+            },
+        );
+    }
+    Ok(())
+}
+
 /// Changes 1,024 pages of 100 MiB, and restores the database while it has an owner.
 pub(super) async fn restore(group: &mut Group, rows: &mut Rows) -> anyhow::Result<()> {
     let address = Box::pin(group.serve(SQL, Agent::First, Storage::Replicated("large"))).await?;

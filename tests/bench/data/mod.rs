@@ -72,6 +72,8 @@ enum Case {
     History,
     /// The size of history, and the restore of 100 MiB
     Restore,
+    /// The history that small updates add
+    Updates,
     /// The CPU time of `db execute` and `db import` for a dump, beside `sqlite3`
     Dumps,
 }
@@ -119,6 +121,9 @@ pub(crate) async fn measure(
             &mut rows,
         ))
         .await?;
+    }
+    if wants(Case::Updates) {
+        Box::pin(history::updates(&mut group, &mut rows)).await?;
     }
     if wants(Case::Restore) {
         Box::pin(history::restore(&mut group, &mut rows)).await?;
