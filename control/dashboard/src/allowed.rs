@@ -42,7 +42,13 @@ pub(crate) fn is_allowed(method: &Method, path: &str) -> bool {
     }
     let (group, rest) = match segments.as_slice() {
         ["", "version"]
-        | ["", "euston", "v1", "members" | "status"]
+        | [
+            "",
+            "euston",
+            "v1",
+            "members" | "status" | "database-history",
+        ]
+        | ["", "euston", "v1", "database-history", _]
         | ["", "euston", "v1", "status", "servers"]
         | ["", "euston", "v1", "logs", _, _, _] => {
             return method == Method::GET;
@@ -87,6 +93,7 @@ mod tests {
             ("GET /apis/eventing.knative.dev/v1/triggers", true),
             ("GET /euston/v1/triggers/a/b/deadletters", false),
             ("GET /euston/v1/databases/a/b/file", false),
+            ("GET /euston/v1/database-history/a", true),
             ("GET /euston/v1/status", true),
             ("GET /euston/v1/status/local", false),
             ("POST /euston/v1/members", false),

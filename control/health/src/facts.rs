@@ -24,6 +24,8 @@ pub(crate) struct Local {
     /// Why databases have no history.
     pub(crate) history_off: Option<String>,
     pub(crate) is_history_shortened: bool,
+    /// `None` if it cannot read the data log.
+    pub(crate) undo: Option<Undo>,
     pub(crate) images: Option<Images>,
     pub(crate) disk: Option<Disk>,
     pub(crate) certificates_expire: Option<Timestamp>,
@@ -34,6 +36,25 @@ pub(crate) struct Local {
     /// Directories in which it cannot create a file.
     pub(crate) read_only: Vec<String>,
     pub(crate) backups: Option<Backups>,
+}
+
+/// The databases that keep less than their settings ask for.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Undo {
+    pub(crate) reduced: Vec<Reach>,
+    /// Deleted ones that have recently been erased early.
+    pub(crate) evicted: Vec<Subject>,
+}
+
+/// How far a database's history goes back.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Reach {
+    pub(crate) subject: Subject,
+    pub(crate) seconds: i64,
+    pub(crate) exact_seconds: i64,
+    pub(crate) is_shortened: bool,
 }
 
 /// A machine's wall clock.

@@ -15,12 +15,14 @@ use raft_store::{Alarm, DiskSpace, Store};
 use tokio::time::timeout;
 
 use crate::facts::{
-    Backups, Clock, Damage, Disk, Images, Local, Member, View, WaitingEvents, Webhook,
+    Backups, Clock, Damage, Disk, Images, Local, Member, Reach, Undo, View, WaitingEvents, Webhook,
 };
 use crate::report::Subject;
 
 /// The missing blobs, and the damaged databases, that a report names. It must stay under 1 MiB.
 const LISTED_MAX: usize = 1000;
+const HISTORIES_MAX: usize = 250;
+const EVICTION_SHOWN_SECONDS: i64 = 86_400;
 const WEBHOOKS_MAX: usize = 50;
 /// The Brokers with waiting events that a report names, in all and of one namespace.
 const BROKERS_MAX: (usize, usize) = (500, 10);
@@ -65,9 +67,10 @@ impl Sources {
 
     pub(crate) async fn local(&self) -> Local {
         let inventory = timeout(self.read_timeout(), self.images.inventory());
-        let (store, (data_log, damage), inventory, disk, missing_files, read_only) = tokio::join!(
+        let (store, (data_log, damage), undo, inventory, disk, missing_files, read_only) = tokio::join!(
             self.store_view(),
             Box::pin(self.data_view()),
+            timeout(self.read_timeout(), Box::pin(self.undo())),
             Box::pin(inventory),
             self.disk(),
             self.missing_files(),
@@ -96,6 +99,7 @@ impl Sources {
             damage,
             history_off: data.history_off,
             is_history_shortened: data.is_history_shortened,
+            undo: undo.ok().flatten(),
             images: inventory.map(|inventory| images(&inventory.missing)),
             disk,
             missing_files: missing_files.unwrap_or_default(),
@@ -194,6 +198,44 @@ impl Sources {
             })
         });
         named.take(BROKERS_MAX.0).collect()
+    }
+
+    async fn undo(&self) -> Option<Undo> {
+        self.data.health().filter(|health| health.has_leader)?;
+        let (histories, evictions, now) = tokio::try_join!(
+            self.data.histories(None),
+            self.data.evictions(),
+            self.data.now()
+        )
+        .ok()?;
+        let age = |time| {
+            now.duration_since(time)
+                .unwrap_or_default()
+                .as_secs()
+                .cast_signed()
+        };
+        let reduced = histories
+            .iter()
+            .filter(|one| one.is_coarse || one.is_shortened);
+        let mut reduced = Vec::from_iter(reduced.map(|one| Reach {
+            subject: Subject::new(one.name.namespace(), "Database", one.name.name()),
+            seconds: age(one.since),
+            exact_seconds: age(one.exact_since),
+            is_shortened: one.is_shortened,
+        }));
+        reduced.sort_by_key(|one| (!one.is_shortened, one.exact_seconds));
+        reduced.truncate(HISTORIES_MAX);
+        let evicted = evictions
+            .iter()
+            .rev()
+            .filter(|one| age(one.at) < EVICTION_SHOWN_SECONDS);
+        let evicted = evicted
+            .take(HISTORIES_MAX)
+            .map(|one| Subject::new(one.name.namespace(), "Database", one.name.name()));
+        Some(Undo {
+            reduced,
+            evicted: evicted.collect(),
+        })
     }
 
     async fn disk(&self) -> Option<Disk> {

@@ -410,7 +410,7 @@ step("capabilities, images, buckets and databases are shown", async () => {
   const annotations = { "euston.dev/replicated-data": "shop" };
   await api("PATCH", `${DEPLOYMENTS}/hello`, { spec: { template: { metadata: { annotations } } } });
   await go("apps/default/Deployment/hello");
-  await row("Databases", "shop.default").waitFor();
+  await row("Databases", /shop\.default.*(\d+[sm]){3}$/).waitFor();
   await row("Problems", /TriggerNotReadyTrigger default\/orphan/).waitFor();
   await screenshot("dependencies");
 });

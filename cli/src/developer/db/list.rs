@@ -68,14 +68,14 @@ impl Session {
                     "owner": one.owner(), "ready": one.ready().is_some_and(|ready| ready.status == "True"),
                     "reason": one.ready().map(|ready| &ready.reason),
                     "historySince": history(one).map(|found| found.since), "historyBytes": history(one).map(|found| found.bytes),
+                    "historyExactSince": history(one).and_then(|found| found.exact_since),
                 })
             };
             return output::json(&Vec::from_iter(databases.iter().map(entry)));
         }
-        let reach = |one: &History| {
-            let age = overview.now.duration_since(one.since).as_secs().max(0);
-            format!("{} ({})", human_duration(age), output::size(one.bytes))
-        };
+        let age = |time| human_duration(overview.now.duration_since(time).as_secs().max(0));
+        let reach = |one: &History| format!("{} ({})", age(one.since), output::size(one.bytes));
+        let exact = |one: &History| one.exact_since.map_or_else(|| "<unknown>".to_owned(), age);
         let row = |one: &Database| {
             [
                 one.metadata.namespace.clone().unwrap_or_default(),
@@ -85,6 +85,7 @@ impl Session {
                 one.owner().unwrap_or("<none>").to_owned(),
                 one.readiness(),
                 history(one).map_or_else(|| absent.to_owned(), reach),
+                history(one).map_or_else(|| absent.to_owned(), exact),
             ]
         };
         print(
@@ -96,6 +97,7 @@ impl Session {
                 "OWNER",
                 "READY",
                 "HISTORY",
+                "EXACT",
             ],
             databases.iter().map(row),
             all_namespaces,

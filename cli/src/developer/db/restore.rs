@@ -81,8 +81,12 @@ fn time_in(text: &str, zone: TimeZone) -> Option<Time> {
 
 fn warn_if_coarser(found: &Restored) {
     if found.requested.duration_since(found.time).as_micros() > 0 {
+        let next = found
+            .next
+            .map(|next| format!(", and the next is {next}"))
+            .unwrap_or_default();
         output::warnings(&[format!(
-            "the history has no point for {}; the last one before it is {}",
+            "the history has no point for {}; the last one before it is {}{next}",
             found.requested, found.time
         )]);
     }
@@ -157,7 +161,15 @@ impl RestoreArgs {
             if !self.yes {
                 confirm(name, found.time)?;
             }
-            query = format!("to={}", found.requested);
+            // The server refuses a much earlier point unless it is named.
+            query = format!(
+                "to={}",
+                if self.yes {
+                    found.requested
+                } else {
+                    found.time
+                }
+            );
             if found.uncertainty.is_some() {
                 query += "&allowUncertain=true";
             }
@@ -168,7 +180,8 @@ impl RestoreArgs {
         }
         if session.format == Format::Json {
             return output::json(&json!({
-                "namespace": namespace, "name": target.name(), "source": name, "time": done.time, "bytes": done.bytes, "undo": done.undo,
+                "namespace": namespace, "name": target.name(), "source": name, "requested": found.requested,
+                "time": done.time, "bytes": done.bytes, "undo": done.undo,
             }));
         }
         let copy = self

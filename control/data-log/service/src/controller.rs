@@ -32,47 +32,11 @@ const STEPS_AT_ONCE: usize = 8;
 const LOG_TIMEOUT: Duration = Duration::from_secs(10);
 /// An outage of the log is reported after this time, so that an election causes no writes.
 const OUTAGE_GRACE: Duration = Duration::from_secs(10);
-/// The least time between passes over the histories, and the time while nothing changes.
-const HISTORY_PAUSE: Duration = Duration::from_secs(3);
-const HISTORY_IDLE_PAUSE: Duration = Duration::from_secs(60);
 
 /// Runs until it is dropped.
 pub async fn run(service: Service, api: ApiServer) {
-    let histories = Box::pin(maintain_histories(service.clone(), api.clone()));
+    let histories = Box::pin(crate::maintenance::run(service.clone(), api.clone()));
     tokio::join!(histories, Box::pin(reconcile(service, api)));
-}
-
-async fn maintain_histories(service: Service, api: ApiServer) {
-    let (mut count, mut settled, mut passed_at) = (0, None, Instant::now());
-    loop {
-        tokio::time::sleep(HISTORY_PAUSE + PAUSE_PER_DATABASE * 5 * count).await;
-        if !service.is_created() {
-            continue;
-        }
-        let Ok(position) = service.position().await else {
-            continue;
-        };
-        let is_off = service
-            .health()
-            .is_some_and(|health| health.history_off.is_some());
-        let inputs = Some((
-            position,
-            api.cached(GROUP, DATABASES).count_and_revision(),
-            is_off,
-        ));
-        if inputs == settled && passed_at.elapsed() < HISTORY_IDLE_PAUSE {
-            continue;
-        }
-        match service.maintain_history_by_age().await {
-            Ok(found) => {
-                (count, settled, passed_at) =
-                    (found.try_into().unwrap_or(u32::MAX), inputs, Instant::now())
-            }
-            Err(error) => {
-                tracing::warn!(%error, "cannot maintain the history of a database; retrying")
-            }
-        }
-    }
 }
 
 async fn reconcile(service: Service, api: ApiServer) {

@@ -6,7 +6,7 @@
 //! | [`history`] | The routes that restore, recover and erase databases |
 //! | [`node_calls`] | The route on which nodes call the data log |
 //! | `catalog` | Authorization, admission and limits for the data log |
-//! | [`controller`], `plan` | The status and deletion of Database objects |
+//! | [`controller`], `plan`, `maintenance` | The status and deletion of Database objects; the bounds of their history |
 //! | [`protocol`], `limits` | What these share |
 
 // The interface is for this workspace, and is not covered by the compatibility promise.
@@ -17,6 +17,7 @@ pub mod controller;
 mod forward;
 pub mod history;
 mod limits;
+mod maintenance;
 pub mod node_calls;
 mod plan;
 pub mod protocol;

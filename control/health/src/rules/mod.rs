@@ -9,6 +9,7 @@ mod containers;
 mod dependencies;
 mod gateways;
 mod groups;
+mod history;
 mod machines;
 mod protections;
 mod reachability;
@@ -96,6 +97,7 @@ pub(crate) fn survey(facts: &Facts, stop: Option<&str>) -> Survey {
     };
     // After the general rules, because a past exit must not hide a present symptom.
     containers::check_exits(facts, &pods, &mut problems);
+    history::check(facts, &mut problems);
     // The cluster's problems stay in the order of the checks, which puts causes before their effects.
     problems.sort_by_cached_key(|one| {
         let is_listed = !one.subject.namespace.is_empty() || one.subject.kind == "Node";

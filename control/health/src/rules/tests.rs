@@ -298,6 +298,7 @@ fn a_server_is_healthy_only_with_both_logs_and_its_images() {
         (|f| _ = f.silent(3), "unknown [0, 0] ServerUnresponsive"),
         (|f| f.local(1).history_off = Some(String::new()), "healthy [1, 1] HistoryOff?"),
         (|f| f.local(3).is_history_shortened = true, "healthy [1, 1] HistoryShortened?"),
+        (|f| f.local(3).undo = serde_json::from_str(r#"{"evicted": [{"namespace": "team", "kind": "Database", "name": "a"}]}"#).ok(), "healthy [1, 1] DeletedDatabaseErased?"),
         (|f| f.data(3).failure = Some(String::new()), "data-log-down [1, 0] DataLogDown"),
         (|f| f.data(3).is_current = false, "data-log-lagging [1, 0] DataLogLagging"),
         (|f| { f.down(2); f.data(3).is_current = false }, "data-log-lagging [0, 0] DataLogNoQuorum ServerUnreachable DataLogLagging"),

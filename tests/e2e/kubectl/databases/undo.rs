@@ -97,3 +97,62 @@ fn a_team_undoes_a_dropped_table_and_a_deletion_but_not_those_of_an_earlier_name
         "30d",
     );
 }
+
+#[test]
+fn a_repeated_mistake_makes_history_coarse_and_can_still_be_undone() {
+    const FILL: &str = "CREATE TABLE orders AS WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 100)
+        SELECT 7 AS price, randomblob(3900) AS note FROM n; SELECT 1";
+    const PRICE: &str = "SELECT max(price) FROM orders";
+    let Some(session) = Session::start(&[]) else {
+        return;
+    };
+    session.apply(TEAM);
+    session.prints(
+        "auth can-i update databases --subresource=data --as system:serviceaccount:default:editor",
+        "yes",
+    );
+    let editor = User::new(&session, "editor");
+    let run = |line: &str| {
+        serde_json::from_str::<Value>(&editor.run(&format!("{line} -o json"), "").unwrap()).unwrap()
+    };
+    editor.query("shop --create", FILL);
+    session.prints(
+        "annotate database shop.default euston.dev/history-size=1Mi",
+        "annotate",
+    );
+    let times = [(); 6].map(|()| {
+        // So that whole seconds lie between the states.
+        std::thread::sleep(std::time::Duration::from_millis(400));
+        let before = jiff::Timestamp::now();
+        editor.query(
+            "shop",
+            "UPDATE orders SET price = price + 1, note = randomblob(3900); SELECT 1",
+        );
+        before
+    });
+    session.prints(
+        "get --raw /euston/v1/status?namespace=default",
+        "HistoryCoarse",
+    );
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    while run("db list")[0]["historyBytes"].as_u64() > Some(1 << 20) {
+        assert!(std::time::Instant::now() < deadline);
+    }
+    let time = |value: &Value| value.as_str().unwrap().parse::<jiff::Timestamp>().unwrap();
+    let listed = &run("db list")[0];
+    assert!(
+        time(&listed["historySince"]) < times[0] && time(&listed["historyExactSince"]) > times[1],
+        "{listed}"
+    );
+
+    let copies = [1, 2].map(|at| run(&format!("db restore shop --to {} --as copy{at}", times[at])));
+    assert!(
+        copies
+            .iter()
+            .any(|one| time(&one["time"]).as_millisecond()
+                < time(&one["requested"]).as_millisecond()),
+        "{copies:?}"
+    );
+    run(&format!("db restore shop --yes --to {}", times[0]));
+    assert_eq!(editor.query("shop", PRICE), 7);
+}

@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { type Listed, useList } from "../api/poll";
+import { type Listed, useList, usePoll } from "../api/poll";
 import { useSession } from "../api/session";
 import type { Database } from "../api/types";
 import { type App, usesDatabase } from "../model/apps";
@@ -11,7 +11,20 @@ import { databaseStatus } from "../model/status";
 import { Badge, Card, Empty, Filter, Header } from "../ui/parts";
 import { Table } from "../ui/table";
 
-function DatabaseTable({ list, filter }: { list: Listed<Database>; filter?: string }): VNode {
+const HISTORY_INTERVAL_MS = 5000;
+
+interface History {
+  namespace: string;
+  name: string;
+  since: string;
+  exactSince?: string;
+}
+
+function DatabaseTable({ list, namespace, filter }: { list: Listed<Database>; namespace?: string; filter?: string }): VNode {
+  const path = `/euston/v1/database-history${namespace ? `/${encodeURIComponent(namespace)}` : ""}`;
+  const { data } = usePoll<{ histories: History[] }>(path, { intervalMinMs: HISTORY_INTERVAL_MS });
+  const histories = new Map(data?.histories.map((one) => [`${one.namespace}/${one.name}`, one]));
+  const history = ({ metadata }: Database): History | undefined => histories.get(`${metadata.namespace}/${metadata.name}`);
   return (
     <Table
       list={list}
@@ -25,6 +38,8 @@ function DatabaseTable({ list, filter }: { list: Listed<Database>; filter?: stri
         Type: (database) => database.spec.type,
         Size: (database) => bytes(database.status.size ?? 0),
         Owner: (database) => database.status.owner ?? "–",
+        History: (database) => age(history(database)?.since),
+        "Exact history": (database) => age(history(database)?.exactSince),
         Age: (database) => age(database.metadata.creationTimestamp),
       }}
     />
@@ -37,20 +52,21 @@ export function AppDatabases({ app }: { app: App }): VNode | null {
   if (!data?.length && !list.loadMore) return null;
   return (
     <Card title="Databases">
-      <DatabaseTable list={{ ...list, data }} />
+      <DatabaseTable list={{ ...list, data }} namespace={app.namespace} />
     </Card>
   );
 }
 
 export function DatabasesPage(): VNode {
   const [filter, setFilter] = useState("");
+  const { namespace } = useSession();
   return (
     <>
       <Header title="Databases">
         <Filter value={filter} onChange={setFilter} />
       </Header>
       <div class="card">
-        <DatabaseTable list={useList<Database>("Database", useSession().namespace)} filter={filter} />
+        <DatabaseTable list={useList<Database>("Database", namespace)} namespace={namespace} filter={filter} />
       </div>
     </>
   );

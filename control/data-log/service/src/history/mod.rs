@@ -162,6 +162,18 @@ fn uncertainty((first, last): (SystemTime, SystemTime)) -> String {
     )
 }
 
+/// Why the point before a requested time is too far from it to be used unless it is named.
+fn large_gap(
+    requested: Timestamp,
+    [before, after]: [Timestamp; 2],
+    now: Timestamp,
+) -> Option<String> {
+    let tolerance = (now.duration_since(requested) / 2).max(SignedDuration::from_secs(1));
+    (requested.duration_since(before) > tolerance).then(|| {
+        format!("the history has no point near {requested}: restore to {before} or to {after}")
+    })
+}
+
 fn is_of_earlier_namespace(api: &ApiServer, one: &DeletedSummary) -> bool {
     namespace_uid(api, one.name.namespace()).as_ref() != Some(&one.origin.namespace_uid)
 }
@@ -285,9 +297,16 @@ impl Histories {
         }
         let to = requested.max(Timestamp::UNIX_EPOCH).into();
         let restored = async {
-            if !options.dry_run && !options.allow_uncertain && options.target.is_none() {
-                let found = Box::pin(self.service.restore(name, to, None)).await?;
-                if let Some(why) = found.and_then(|found| found.uncertain).map(uncertainty) {
+            if !options.dry_run
+                && options.target.is_none()
+                && let Some(found) = Box::pin(self.service.restore(name, to, None)).await?
+            {
+                let doubt = found
+                    .uncertain
+                    .filter(|_| !options.allow_uncertain)
+                    .map(uncertainty);
+                let around = found.next.map(|next| [found.time, next].map(timestamp));
+                if let Some(why) = doubt.or_else(|| large_gap(requested, around?, now)) {
                     return Err(Error::Invalid(format!("{why}; nothing was changed")));
                 }
             }
@@ -300,6 +319,7 @@ impl Histories {
                 return Ok(Restored {
                     requested,
                     time: timestamp(done.time),
+                    next: done.next.map(timestamp),
                     bytes: done.size,
                     undo: done.undo.map(timestamp),
                     uncertainty: done.uncertain.map(uncertainty),
@@ -361,6 +381,16 @@ impl Histories {
             .await?
             .into_iter()
             .find(|one| one.is_recoverable);
+        if found.is_none()
+            && let Some(last) = self.service.evictions().await?.iter().rfind(|one| {
+                (one.name.namespace(), one.name.name()) == (caller.namespace(), caller.name())
+            })
+        {
+            bail!(
+                "no such deleted database is kept: one was erased early at {}, because a server was short of space; use a backup",
+                timestamp(last.at)
+            );
+        }
         let found = found.context("no such deleted database is kept; see `euston db list --deleted`. Only a cluster administrator can recover one from an earlier namespace of this name")?;
         let settings = decode(&found.origin.settings).unwrap_or_default();
         if has_object {
@@ -411,6 +441,7 @@ async fn overview(State(state): State<Histories>, caller: Caller) -> Response {
             namespace: one.name.namespace().to_owned(),
             name: one.name.name().to_owned(),
             since: timestamp(one.since),
+            exact_since: Some(timestamp(one.exact_since)),
             bytes: one.bytes,
         });
         Ok(Overview {
@@ -496,4 +527,20 @@ async fn purge(
             Ok(all.len())
         }),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_point_must_be_named_if_it_takes_back_half_as_much_again() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let is_refused =
+            |(before, now)| large_gap(at(100), [at(before), at(101)], at(now)).is_some();
+        assert_eq!(
+            [(99, 101), (50, 200), (49, 200)].map(is_refused),
+            [false, false, true]
+        );
+    }
 }

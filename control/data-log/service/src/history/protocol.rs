@@ -19,10 +19,13 @@ pub struct Overview {
 }
 
 #[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct History {
     pub namespace: String,
     pub name: String,
     pub since: Timestamp,
+    /// From this time on, every second can be restored. Earlier releases do not know it.
+    pub exact_since: Option<Timestamp>,
     pub bytes: u64,
 }
 
@@ -46,6 +49,9 @@ pub struct Restored {
     pub requested: Timestamp,
     /// Before `requested` where the history is coarser.
     pub time: Timestamp,
+    /// In that case, the first time after `requested` that can be restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<Timestamp>,
     pub bytes: u64,
     /// The time that restores the replaced content.
     pub undo: Option<Timestamp>,
