@@ -120,8 +120,12 @@ impl Shares {
         if disk.is_critical {
             return 0;
         }
-        // A node on the same disk has a working copy.
-        let available = disk.free.saturating_add(self.kept + 2 * (self.live - live));
+        // Other data also has a working copy if a node shares the disk, and its writes fill the Raft log.
+        let others = match self.live - live {
+            0 => 0,
+            bytes => 2 * bytes + RESERVED_BYTES / 2,
+        };
+        let available = disk.free.saturating_add(self.kept + others);
         // By default, a node evicts pods and refuses writes to volumes when a tenth of its disk is free.
         let room = available.saturating_sub((disk.bytes / 8).saturating_sub(RESERVED_BYTES));
         let room = if disk.needs_copy {
@@ -297,6 +301,7 @@ mod tests {
                 55,
                 Some(("b", History)),
             ),
+            ("b fills the log", [0, 0, 39], [4, 0, 0], [4, 0, 0], 0, None),
             ("b inserts", [9, 20, 39], [50, 0, 0], [60, 0, 0], 0, None),
             (
                 "b is new",
