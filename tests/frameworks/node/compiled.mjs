@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { binary, json, NATIVE_ENV, pod, run, startNative } from "./harness.mjs";
 
-/** The polyfills' data differs from that of Node.js here: in day periods, the form of zones, and ordinals. */
-const KNOWN = [/^(toLocale(Time)?String|date) en-IN (\{\}|.*(hour|timeStyle))/, /^date (pt-BR|zh-TW) .*(timeZoneName|dateStyle)/, /^plural es-MX .*ordinal/];
+/** The polyfill's data differs from that of Node.js here. */
+const KNOWN = [/^plural es-MX .*ordinal/];
 
 Object.assign(NATIVE_ENV, { TZ: "Europe/Berlin", LC_ALL: "C" });
 const native = await startNative();

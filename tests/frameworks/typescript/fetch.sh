@@ -33,7 +33,7 @@ for name in $names; do
     compiled) project=$here/../node/compiled mode=process ;;
     *) project=$cli/builder/src/typescript/template mode=process ;;
     esac
-    inputs=$(cat "$0" "$project/package.json" "$cli/builder/src/typescript/adapter"/package*.json | cksum)
+    inputs=$(cat "$0" "$project/package.json" "$cli/builder/src/typescript/adapter"/package*.json "$cli/builder/src/typescript/adapter"/build/intl/* | cksum)
     if [ ! -d "$dir/cache" ] || [ ! -d "$dir/npm" ]; then rm -f "$dir"/inputs-*; fi
     [ "$(cat "$stamp" 2>/dev/null)" != "$inputs" ] || continue
     rm -rf "$work/project"

@@ -32,6 +32,13 @@ export function* dates() {
     { hour: TWO, minute: TWO },
     { year: N, month: TWO, day: TWO, hour: TWO, minute: TWO, second: TWO, hourCycle: "h23", timeZone: "UTC" },
     { year: N, month: "short", day: N, hour: TWO, minute: TWO, timeZoneName: "short", timeZone: "America/New_York" },
+    { hour: N, minute: TWO },
+    { hour: N, hourCycle: "h12" },
+    { year: N, month: "short" },
+    { day: TWO, month: "short", year: TWO },
+    { hour: TWO, minute: TWO, second: TWO, fractionalSecondDigits: 3 },
+    { timeZoneName: "long", timeZone: "Europe/Dublin" },
+    ...Object.getOwnPropertyNames(DateTime).filter((name) => /^(DATE|TIME)/.test(name)).map((name) => DateTime[name]),
   ];
   yield* matrix("date", fields, (...args) => [WINTER, SUMMER].map(new Intl.DateTimeFormat(...args).format));
   yield ["range", () => new Intl.DateTimeFormat("en", { month: "short", day: N }).formatRange(WINTER, WINTER.getTime() + 1e9)];

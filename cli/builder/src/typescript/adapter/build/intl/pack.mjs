@@ -1,9 +1,10 @@
-// Packs the polyfills of FormatJS, and their 300 MB of locale data, into the archive that process/intl/archive.ts reads.
+// Packs the polyfills of FormatJS, and 450 MB of locale data, into the archive that process/intl/archive.ts reads.
 
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { deflateRawSync } from "node:zlib";
 import { ADAPTER, digest, installLocked } from "../install.mjs";
+import { cldrOverlay } from "./cldr.mjs";
 import { fieldBits } from "./fields.mjs";
 
 const SOURCE = join(ADAPTER, "build/intl");
@@ -97,11 +98,12 @@ function pack(directory, esbuild) {
     new Function("module", "require", compile(name))(module, () => ({}));
     return module.exports;
   };
+  const withCldr = cldrOverlay(join(directory, "node_modules"), constantsOf("datetimeformat").UPPERCASED_LINKS);
   /** @param {string} name @param {string} locale */
   const addLocale = (name, locale) => {
     const { data } = readData(path(name, `locale-data/${locale}.js`));
     for (const calendar in data.formats) data.formats[calendar] = groupByFields(data.formats[calendar]);
-    return archive.addLocale(data);
+    return archive.addLocale(name === "datetimeformat" ? withCldr(locale, data) : data);
   };
 
   const { zones, ...zoneTables } = readData(path("datetimeformat", "add-all-tz.js"));
@@ -119,12 +121,13 @@ function pack(directory, esbuild) {
   writeFileSync(join(directory, "intl/index.json"), JSON.stringify(index));
   writeFileSync(join(directory, "intl/data"), Buffer.concat(archive.parts));
   writeFileSync(join(directory, "intl/LICENSE.md"), readFileSync(path("datetimeformat", "LICENSE.md")));
+  writeFileSync(join(directory, "intl/LICENSE-CLDR"), readFileSync(join(directory, "node_modules/cldr-core/LICENSE")));
   rmSync(join(directory, "node_modules"), { recursive: true });
 }
 
 /** What the archive depends on. */
 export function intlDigest() {
-  return digest(...["package-lock.json", "pack.mjs", "fields.mjs"].map((name) => readFileSync(join(SOURCE, name))));
+  return digest(...["package-lock.json", "pack.mjs", "cldr.mjs", "fields.mjs"].map((name) => readFileSync(join(SOURCE, name))));
 }
 
 /** Returns the archive's directory in the user's cache. @param {typeof import("esbuild")} esbuild */

@@ -1,13 +1,15 @@
-// Creates date formatters. The polyfill would take seconds to parse all of a locale's 2,000 patterns, so it gets only those near the options.
+// Creates date formatters. The polyfill renders the pattern that patterns.ts chooses. For ranges and the ISO calendar, it chooses one itself.
 
 import { fieldBits } from "../../build/intl/fields.mjs";
 import { keyword, type Locale } from "./locales.ts";
+import { type Calendar, Patterns } from "./patterns.ts";
 import { dataOf, type Formatter, type Options, withLocale } from "./polyfills.ts";
+import { HOURS, optionsOf } from "./skeletons.ts";
 import { dateTimeFormat, local } from "./zones.ts";
 
 type Intervals = { intervalFormats: { intervalFormatFallback: string } };
 type Groups = Record<number, object>;
-type Data = Intervals & { formats: Record<string, Groups>; calendarData?: Record<string, Intervals> };
+type Data = Intervals & Partial<Calendar> & { formats: Record<string, Groups>; calendarData?: Record<string, Intervals> };
 
 const DATE = ["weekday", "year", "month", "day"];
 const TIME = ["dayPeriod", "hour", "minute", "second", "fractionalSecondDigits"];
@@ -15,7 +17,7 @@ const [ZONE_BIT, TIME_BITS] = [fieldBits((name) => name === "timeZoneName"), fie
 /** CLDR's calendarPreferenceData, for the regions and the languages that imply them. */
 const OTHER_CALENDARS = Object.entries({ buddhist: /^th$|-TH$/, persian: /^(fa|ps|lrc|mzn|uz-Arab)$|-(IR|AF)$/ });
 
-const locales = new Map<string, Data>();
+const locales = new Map<string, { data: Data; patterns?: Patterns }>();
 
 /** ToDateTimeOptions of ECMA-402. */
 export function withDefaultFields(options: Options, required: "date" | "time" | "any", defaults: "date" | "time" | "all"): Options {
@@ -36,6 +38,7 @@ function nearest(groups: Groups, wanted: number): number[] {
   return all.filter((bits) => distance(bits) === least);
 }
 
+/** The polyfill would take seconds to parse all of a locale's 2,000 patterns, so it gets only those near the options. */
 function patternsFor(groups: Groups, options: Options): object {
   const wanted = fieldBits((name) => options[name] !== undefined || (name === "second" && options.fractionalSecondDigits !== undefined));
   // A style needs the patterns of times to change its hour cycle. A zone without a time is appended to a date.
@@ -43,17 +46,40 @@ function patternsFor(groups: Groups, options: Options): object {
   return Object.assign({}, ...chosen.map((bits) => groups[bits])) as object;
 }
 
-function create({ tag, base }: Locale, options: Options, hasIntervals: boolean): Formatter {
-  if (!locales.has(base)) locales.set(base, dataOf("DateTimeFormat", base) as Data);
-  const data = locales.get(base) as Data;
+function withoutIntervals<T extends Intervals>(part: T): T {
+  return { ...part, intervalFormatTemplates: undefined, intervalFormats: { intervalFormatFallback: part.intervalFormats.intervalFormatFallback } };
+}
+
+function construct({ tag, base }: Locale, options: Options, data: object): Formatter {
+  withLocale("NumberFormat", base);
+  dateTimeFormat().__addLocaleData({ locale: base, data });
+  return new (dateTimeFormat())(tag, options);
+}
+
+function withOwnPattern(locale: Locale, options: Options, data: Data, patterns: Patterns): Formatter {
+  const names = { ...withoutIntervals(data), calendarData: undefined, formats: { gregory: { h: "h", H: "H" } } };
+  // This validates the options, and resolves those that do not depend on the pattern.
+  const { locale: tag, calendar, numberingSystem, timeZone, hourCycle, hour12, dateStyle, timeStyle } = construct(locale, options, names).resolvedOptions();
+  const fraction = options.fractionalSecondDigits ? new (withLocale("NumberFormat", locale.base))(locale.tag, { numberingSystem }).formatToParts(0.5) : [];
+  const pattern = patterns.choose(options, HOURS[String(hourCycle)], (fraction as Intl.NumberFormatPart[]).find(({ type }) => type === "decimal")?.value ?? "");
+  // The pattern of a style is the only kind that the polyfill does not adjust.
+  const styled = construct(locale, { calendar, numberingSystem, timeZone, hourCycle, dateStyle: "full" }, { ...names, dateFormat: { ...data.dateFormat, full: pattern } });
+  const resolved = { locale: tag, calendar, numberingSystem, timeZone, ...(options.hour || timeStyle ? { hourCycle, hour12 } : {}), ...(dateStyle || timeStyle ? { dateStyle, timeStyle } : optionsOf(pattern)) };
+  return { format: styled.format, formatToParts: (date) => styled.formatToParts(date), resolvedOptions: () => Object.fromEntries(Object.entries(resolved).filter(([, value]) => value !== undefined)) };
+}
+
+function create(locale: Locale, options: Options, hasIntervals: boolean): Formatter {
+  const { tag, base } = locale;
+  const loaded = locales.get(base) ?? { data: dataOf("DateTimeFormat", base) as Data };
+  locales.set(base, loaded);
+  const { data } = loaded;
   const calendar = String(options.calendar ?? keyword(tag, "ca") ?? OTHER_CALENDARS.find(([, pattern]) => pattern.test(base))?.[0] ?? "gregory").toLowerCase();
   if (!Object.hasOwn(data.formats, calendar)) throw new RangeError(`Intl.DateTimeFormat has no data for the calendar ${calendar} of ${base}; set the option calendar to "gregory"`);
+  if (calendar === "gregory" && !hasIntervals && data.availableFormats) return withOwnPattern(locale, options, data, (loaded.patterns ??= new Patterns(data as Calendar)));
 
-  const trim = (part: Intervals): object => (hasIntervals ? part : { ...part, intervalFormatTemplates: undefined, intervalFormats: { intervalFormatFallback: part.intervalFormats.intervalFormatFallback } });
+  const trim = (part: Intervals): object => (hasIntervals ? part : withoutIntervals(part));
   const calendarData = Object.fromEntries(Object.entries(data.calendarData ?? {}).map(([name, part]) => [name, trim(part)]));
-  withLocale("NumberFormat", base);
-  dateTimeFormat().__addLocaleData({ locale: base, data: { ...trim(data), calendarData, formats: { gregory: {}, [calendar]: patternsFor(data.formats[calendar], options) } } });
-  return new (dateTimeFormat())(tag, options);
+  return construct(locale, options, { ...trim(data), calendarData, formats: { gregory: {}, [calendar]: patternsFor(data.formats[calendar], options) } });
 }
 
 export function createDateTimeFormat(locale: Locale, given: Options): Formatter {
