@@ -98,5 +98,5 @@ test("SQLite's drivers treat the replicated database like a file", async () => {
   assert.deepEqual([actual.code, actual.stdout], [0, expected.stdout], actual.stderr + expected.stderr);
   const read = (path) => run(binary, ["app", "run", "--", "node", "-p", `require("better-sqlite3")("${path}").prepare("SELECT name FROM pets").pluck().all()`]);
   assert.equal((await read("scripts/../data.db")).stdout, "[ 'fish', 'kept' ]\n");
-  assert.match((await read("other.db")).stderr, /add sqlite-files = \{ "other.db" = "default" \}/);
+  assert.match((await read("other.db")).stderr, /add "other.db" = "db2" to sqlite-files/);
 });

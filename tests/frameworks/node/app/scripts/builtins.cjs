@@ -69,6 +69,21 @@ const PROBES = {
     port1.postMessage(new Map([[1, 2]]));
     return [(await new Promise((done) => (port2.onmessage = done))).data, port1.close()];
   },
+  async pipes() {
+    const results = [];
+    for (const when of ["never", "before", "during"]) {
+      const [controller, seen] = [new AbortController(), []];
+      const options = { signal: controller.signal };
+      const source = new ReadableStream({ start: (queue) => (queue.enqueue("a"), when === "never" && queue.close()), cancel: (reason) => seen.push(`cancel ${reason}`) });
+      const write = (chunk) => (seen.push(chunk), when === "during" && setImmediate(() => controller.abort(when)));
+      const sink = new WritableStream({ write, close: () => seen.push("close"), abort: (reason) => seen.push(`abort ${reason}`) });
+      if (when === "before") controller.abort(when);
+      const piped = when === "never" ? source.pipeThrough(new TransformStream(), options) : source;
+      results.push([await piped.pipeTo(sink, options).catch(String), seen.sort(), piped.locked, sink.locked]);
+    }
+    return results;
+  },
+  refused: () => events.once(require("node:net").connect(1, "127.0.0.1"), "connect").catch(({ code, errno }) => [code, errno]),
   buffer() {
     const [bytes, plain] = [Buffer.alloc(4), new Uint8Array(2)];
     return [bytes.write("aëë"), bytes, bytes.copy(plain), bytes.subarray(0, 2).equals(plain), ["YQ", "YQ==x", "-_-_"].map((one) => Buffer.from(one, "base64")), Buffer.from("61zz", "hex")];

@@ -11,6 +11,7 @@ import hooks, { performance } from "./node/perf_hooks.ts";
 import "./node/process.ts";
 import { MessageChannel, MessagePort } from "./node/worker_threads.ts";
 import { functions } from "./node/timers.ts";
+import "./pipes.ts";
 import { searchParamsOf, URLSearchParams } from "./search-params.ts";
 import { settings } from "./settings.ts";
 import { readAllInput } from "./stdio.ts";

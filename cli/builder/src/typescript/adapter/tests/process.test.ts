@@ -14,6 +14,7 @@ import { isIP } from "../process/network/addresses.ts";
 import { checkServerIdentity, describeCertificate } from "../process/network/certificate.ts";
 import { readResponse } from "../process/network/http1.ts";
 import { searchParamsOf } from "../process/search-params.ts";
+import { adviceFor } from "../process/sqlite/advice.ts";
 import { parseStatements } from "../process/sqlite/text.ts";
 import { fuzz, TARGETS } from "./fuzz.ts";
 
@@ -133,4 +134,9 @@ test("the fuzz target accepts mutations of its seeds", async () => {
     for (let edits = random(4); edits > 0; edits--) bytes.splice(random(bytes.length), random(3), pick([random(256), pick(bytes)]));
     await fuzz(Buffer.from([index, ...bytes]));
   }
+});
+
+test("the advice for a SQLite file has an unused label", () => {
+  const labels = [[], ["default"], ["default", "db3"]].map((used) => /"a.db" = "(\w+)"/.exec(adviceFor("a.db", used))?.[1]);
+  assert.deepEqual(labels, ["default", "db2", "db4"]);
 });

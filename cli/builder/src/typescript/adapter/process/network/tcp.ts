@@ -1,5 +1,6 @@
 // Name lookups and outgoing connections on wasi:sockets.
 
+import { errno } from "unenv/node/internal/os/constants";
 import type { Pollable } from "wasi:io/poll@0.2.12";
 import type { InputStream, OutputStream } from "wasi:io/streams@0.2.12";
 import { instanceNetwork } from "wasi:sockets/instance-network@0.2.12";
@@ -33,6 +34,8 @@ const CODES: Record<string, string | undefined> = {
   closed: "EPIPE",
   "last-operation-failed": "ECONNRESET",
 };
+/** Those of failed lookups are libuv's. */
+const NUMBERS: Record<string, number> = { ...errno, EAI_AGAIN: 3001, EAI_FAIL: 3004, ENOTFOUND: 3008 };
 
 let network: Network | undefined;
 
@@ -52,7 +55,7 @@ function systemError(error: unknown, syscall: string, details: object = {}): unk
   if (!reason) return error;
   (error as { payload: { val?: Disposable } }).payload.val?.[Symbol.dispose]();
   const code = CODES[reason] ?? "EIO";
-  return Object.assign(new Error(`${syscall} ${code} ${Object.values(details).join(":")}`.trim()), { code, syscall }, details);
+  return Object.assign(new Error(`${syscall} ${code} ${Object.values(details).join(":")}`.trim()), { errno: -NUMBERS[code], code, syscall }, details);
 }
 
 /** Repeats an operation while it would block. */

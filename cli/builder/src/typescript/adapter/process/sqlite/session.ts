@@ -8,6 +8,7 @@ import { missing } from "../../node/missing.ts";
 import { payloadOf } from "../../runtime/wire.ts";
 import { needRequest } from "../loop.ts";
 import { charge, whenCollected } from "../memory.ts";
+import { adviceFor } from "./advice.ts";
 import { classify, type Failure } from "./errors.ts";
 import { type Parsed, parseStatements } from "./text.ts";
 
@@ -58,7 +59,7 @@ export class Session {
     const files = Object.entries(JSON.parse(process.env.EUSTON_SQLITE_FILES || "{}") as Record<string, string>);
     const label = files.find(([file]) => resolve("/app", file) === resolve(name))?.[1];
     if (label === undefined) {
-      const remedy = /^(:memory:)?$/.test(name) ? "temporary databases are not supported" : `add sqlite-files = { ${JSON.stringify(resolve(name).replace(/^\/app\//, ""))} = "default" } under [stores] in euston.toml`;
+      const remedy = /^(:memory:)?$/.test(name) ? "temporary databases are not supported" : adviceFor(resolve(name).replace(/^\/app\//, ""), files.map(([, used]) => used));
       throw toError(classify(`unable to open database file ${JSON.stringify(name)}: ${remedy}`));
     }
     charge(CONNECTION_BYTES);
