@@ -57,6 +57,6 @@ export function copyProject(files, directories = []) {
 /** @param {Iterable<string>} packages The directories of those whose files the image needs. */
 export function copyPackages(packages) {
   for (const path of [...packages].flatMap((directory) => projectFiles(directory))) {
-    if (!/\.(map|md|ts)$|\/tests?\//.test(path)) copy(path, join(OUTPUT, "shared", imagePath(path, false)));
+    if (!/\.(map|md|node|ts)$|\/tests?\//.test(path)) copy(path, join(OUTPUT, "shared", imagePath(path, false)));
   }
 }

@@ -74,6 +74,8 @@ const UNSUPPORTED = [
   [NEEDS_WEBSOCKETS, "needs WebSockets, which a sandbox cannot accept; use server-sent events"],
   [/^(bun|cloudflare)(:|$)/, "belongs to another runtime"],
 ];
+/** In a process, the adapter replaces their native code. */
+export const NATIVE_PASSWORDS = /^(@node-rs\/)?(bcrypt|argon2)$/;
 const NATIVE_LOADERS = ["bindings", "node-gyp-build", "node-addon-api", "prebuild-install", "@mapbox/node-pre-gyp", "detect-libc"];
 
 /** Express loads these by a computed name, which the bundler cannot follow. */
@@ -104,18 +106,25 @@ export function modePlugin(mode) {
   };
 }
 
-/** Why an import cannot work, if that is known. @param {string} specifier @param {string} file What it resolves to, or empty. @param {Mode} mode */
-export function whyUnsupported(specifier, file, mode) {
+/**
+ * Why an import cannot work, if that is known.
+ * @param {string} specifier @param {string} file What it resolves to, or empty. @param {Mode} mode
+ * @param {boolean} [mayFallBack] Accepts a native package, because its loader may handle a missing binary.
+ */
+export function whyUnsupported(specifier, file, mode, mayFallBack = false) {
   if (/\.(node|wasm)$/.test(file)) return `${relative(".", file)} is compiled code, which the JavaScript engine cannot load`;
   const name = packageName(specifier);
   if (mode === "handler" && NEEDS_SOCKETS.test(name)) return `${name} needs TCP sockets, which a handler lacks; set mode = "process" under [sandbox] in euston.toml`;
-  if (/^(@node-rs\/)?(bcrypt|argon2)$/.test(name)) return mode === "handler" ? `${name} is native code; it works with mode = "process" under [sandbox] in euston.toml` : undefined;
+  if (NATIVE_PASSWORDS.test(name)) return mode === "handler" ? `${name} is native code; it works with mode = "process" under [sandbox] in euston.toml` : undefined;
   const known = UNSUPPORTED.find(([pattern]) => pattern.test(name));
   if (known) return `${name} ${known[1]}`;
   const marker = `/node_modules/${name}/`;
-  if (!file.includes(marker)) return undefined;
-  const root = file.slice(0, file.lastIndexOf(marker) + marker.length);
+  const isRefused = !mayFallBack && file.includes(marker) && isNative(file.slice(0, file.lastIndexOf(marker) + marker.length));
+  return isRefused ? `${name} is native code, which a sandbox cannot load; use a package in pure JavaScript` : undefined;
+}
+
+/** @param {string} root A package's directory. */
+export function isNative(root) {
   const { dependencies = {}, napi } = JSON.parse(readIfPresent(join(root, "package.json")) || "{}");
-  const isNative = napi || existsSync(join(root, "binding.gyp")) || NATIVE_LOADERS.some((loader) => loader in dependencies);
-  return isNative ? `${name} is native code, which a sandbox cannot load; use a package in pure JavaScript` : undefined;
+  return Boolean(napi) || existsSync(join(root, "binding.gyp")) || NATIVE_LOADERS.some((loader) => loader in dependencies);
 }

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
 import { test } from "node:test";
@@ -10,6 +10,7 @@ import { runInNewContext } from "node:vm";
 import { parseSync } from "oxc-parser";
 import rewritePattern from "regexpu-core";
 import { packageLoaders } from "../build/handler/bundle.mjs";
+import { ignoredFiles } from "../build/dockerignore.mjs";
 import { projectFiles } from "../build/files.mjs";
 import { ADAPTER } from "../build/install.mjs";
 import { rewrite } from "../build/handler/rewrite.mjs";
@@ -38,6 +39,7 @@ for (const [files, expected, mode = "handler"] of [
   [{ "app.ts": 'import "./b";', "b.js": "\nlet a, a;" }, /^error: b.js:2: /, "process"],
   [{ "app.ts": 'type A = 1;\nimport "missing";' }, /^error: app.ts:2: Cannot find module 'missing'/, "process"],
   [{ "app.ts": 'import { a } from "./b.js"; a();', "b.ts": "export const b = 1;" }, /^error: app.ts:1: .\/b.js has no export named a/, "process"],
+  [{ "app.ts": "", ".dockerignore": "a\n[z-a]" }, /^error: .dockerignore:2: "\[z-a\]" is not a valid pattern/, "process"],
 ]) {
   test(`the build fails with ${expected}`, (context) => {
     const { status, stderr } = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.ts"], { cwd: project(context, files), env: { ...process.env, EUSTON_MODE: mode }, encoding: "utf8", timeout: 120_000 });
@@ -89,18 +91,53 @@ test("a process's snapshot leaves out the packages that depend on their containe
   assert.ok(!readFileSync(join(cwd, ".euston/build/app.wasm")).includes("wasi:sockets/tcp@0.2.12"));
   const again = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.js"], { cwd, env: { ...env, EUSTON_VARIABLES: "KEY,UNREAD" }, encoding: "utf8", timeout: 600_000 });
   assert.equal(again.stderr, "", "a variable that no package reads needs no new snapshot");
+  for (const name of [".dockerignore", "local.js"]) writeFileSync(join(cwd, name), "local.js");
+  const ignoring = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.js"], { cwd, env, encoding: "utf8", timeout: 600_000 });
+  assert.deepEqual([ignoring.stderr, readdirSync(join(cwd, ".euston/build/files/app"))], [".dockerignore excludes local.js\n", ["app.js"]]);
 });
+
+/** The plan for app.js, and what the build has printed. */
+async function planOf(context, files, ignored = []) {
+  const [home, write] = [process.cwd(), context.mock.method(process.stderr, "write", () => true)];
+  process.chdir(project(context, files));
+  const graph = new Graph((name) => import(name), "", projectFiles(), new Set(ignored));
+  const planned = await plan(graph, "app.js", projectFiles(), []).finally(() => graph.close(true)).finally(() => process.chdir(home));
+  return { ...planned, said: write.mock.calls.map((call) => call.arguments[0]).join("") };
+}
 
 test("the image has what computed names can import, and the build lists missing modules", async (context) => {
   const files = {
     "app.js": 'require("a"); require(`b/locale/${name}`); serve("node_modules/c/dist")',
-    "node_modules/a/index.js": 'require("./drivers/" + name); require("child_process"); require("fast"); require("optional")',
-    ...Object.fromEntries(["a/drivers/one.js", "a/unused.js", "b/locale/de.js", "b/unused.js", "c/dist/a.css", "fast/index.js", "fast/binding.gyp"].map((path) => [`node_modules/${path}`, ""])),
+    "node_modules/a/index.js": 'require("./drivers/" + name); require("child_process"); require("fast"); require("argon2"); require("optional")',
+    ...Object.fromEntries(["a/drivers/one.js", "a/unused.js", "b/locale/de.js", "b/unused.js", "c/dist/a.css", "fast/index.js", "fast/binding.gyp", "argon2/index.js", "argon2/binding.gyp"].map((path) => [`node_modules/${path}`, ""])),
   };
-  const [home, said] = [process.cwd(), context.mock.method(process.stderr, "write", () => true)];
-  process.chdir(project(context, files));
-  const graph = new Graph((name) => import(name), "", ["app.js"]);
-  const { shared, readers } = await plan(graph, "app.js", ["app.js"], []).finally(() => graph.close(true)).finally(() => process.chdir(home));
+  const { shared, readers, said } = await planOf(context, files);
   assert.deepEqual([shared, readers], [["node_modules/a/drivers/one.js", "node_modules/b/locale/de.js"], ["node_modules/c"]]);
-  assert.match(said.mock.calls[0].arguments[0], /: fast \(a\), node:child_process \(a\)\n$/);
+  assert.match(said, /: native code \(fast\), node:child_process \(a\)\n$/);
+});
+
+test("a process may import WebSockets, and a package's native dependency may fall back", async (context) => {
+  const packages = { "ws/index.js": 'require("fast")', "fast/index.js": 'try { require("./a.node") } catch {}', "fast/a.node": "", "fast/binding.gyp": "" };
+  const { snapshot, said } = await planOf(context, { "app.js": 'import "ws";', ...Object.fromEntries(Object.entries(packages).map(([path, text]) => [`node_modules/${path}`, text])) });
+  assert.deepEqual(snapshot, ["node_modules/fast/index.js", "node_modules/ws/index.js"]);
+  assert.match(said, /^warning: app.js:1: the WebSocket connections of ws fail.*\n.*them: native code \(fast\)\n$/);
+});
+
+test(".dockerignore excludes scripts and JSON, except the output of builds", () => {
+  const files = ["lib/app.js", "lib/local.js", "local.js", "config/local.json", "config/a.yaml", "public/a.js", "web/dist/a.js", "package.json"];
+  for (const [rules, ...expected] of [
+    ["\uFEFF/local.js\r\n# config", "local.js"],
+    ["**/local.*\n! ./lib", "local.js", "config/local.json"],
+    ["c[a-z]nfi?/\n*.json\npublic\n**/dist\nloca", "config/local.json"],
+    ["lib\nlocal.js", "local.js"],
+    ["*\n!lib", "local.js", "config/local.json"],
+  ]) assert.deepEqual([...ignoredFiles(rules, files, "lib/app.js")], expected, rules);
+});
+
+test("an ignored file stays only if its importer cannot load without it", async (context) => {
+  const ignored = { "made.js": 'import("./part.js")', "part.js": "", "local.js": "", "debug.js": "", "unused.js": "" };
+  const app = 'require("./made"); try { require("./local") } catch {} if (a) require("./debug")';
+  const planned = await planOf(context, { "app.js": app, ...ignored }, Object.keys(ignored));
+  assert.deepEqual(planned.project, ["app.js", "made.js", "part.js"]);
+  assert.match(planned.said, /app.js:1: Cannot find module '.\/local': .dockerignore excludes it/);
 });

@@ -9,7 +9,7 @@ import { propertyClasses } from "./properties.mjs";
 import { analyse } from "./syntax.mjs";
 
 /** @typedef {{ esbuild: typeof import("esbuild"), oxc: typeof import("oxc-parser"), rewritePattern: typeof import("regexpu-core").default, codec: typeof import("@jridgewell/sourcemap-codec"), metadata: () => Promise<import("./decorators.mjs").Emit> }} Tools */
-/** @typedef {{ specifier: string, kind: import("./syntax.mjs").ImportKind, line: number, isEager: boolean, members: string[] }} Import */
+/** @typedef {{ specifier: string, kind: import("./syntax.mjs").ImportKind, line: number, isEager: boolean, isInTry: boolean, members: string[] }} Import */
 /**
  * @typedef {object} Compiled
  * @property {string} code A function expression.

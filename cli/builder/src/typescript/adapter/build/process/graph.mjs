@@ -63,8 +63,12 @@ export class Graph {
   /** Changes with any TypeScript file of the project. */
   #typesStamp;
 
-  /** @param {(name: string) => Promise<any>} load @param {string} settings A change discards the cache. @param {string[]} files The project's. A change discards the targets of its imports. */
-  constructor(load, settings, files) {
+  /**
+   * @param {(name: string) => Promise<any>} load @param {string} settings A change discards the cache.
+   * @param {string[]} files The project's. A change discards the targets of its imports. @param {Set<string>} [ignored] Those that .dockerignore excludes.
+   */
+  constructor(load, settings, files, ignored = new Set()) {
+    this.ignored = ignored;
     const layout = digest(files.join("\0"));
     this.#typesStamp = digest(...files.filter((path) => /\.[cm]?tsx?$/.test(path)).map(stampOf));
     this.#load = load;
@@ -113,8 +117,8 @@ export class Graph {
     if (known && existsSync(known)) return known;
 
     const { path, external } = await this.#find(specifier, importer, kind, key);
-    // Many clients import these for an optional feature. A connection fails when it is made.
-    const reason = NEEDS_WEBSOCKETS.test(specifier) && !isOwn(importer) ? undefined : whyUnsupported(specifier, path, "process");
+    // Many programs import these for an optional feature. A connection fails when it is made.
+    const reason = NEEDS_WEBSOCKETS.test(specifier) ? undefined : whyUnsupported(specifier, path, "process", !isOwn(importer));
     if (reason || external || !path.startsWith("/")) return `!${reason ?? `Cannot find module '${specifier}'`}`;
     if (isOwn(importer)) this.#cache.targets[key] = relative(".", path);
     return relative(".", path);
@@ -144,6 +148,10 @@ export class Graph {
     const unit = known?.stamp === this.#withTypes(stamp, known) ? known : await this.#compile(path, stamp);
     const isCurrent = (/** @type {string} */ target) => unit === known && !isOwn(path) && (!isFile(target) || this.units.has(target) || existsSync(target));
     await Promise.all(unit.imports.map(async (edge) => isCurrent(edge.target) || (edge.target = await this.resolve(edge.specifier, path, edge.kind))));
+    for (const edge of isOwn(path) && !this.ignored.has(path) ? unit.imports : []) {
+      // If the importer cannot load without an ignored file, the Dockerfile generates that.
+      if (this.ignored.has(edge.target) && (!edge.isEager || edge.isInTry)) edge.target = `!Cannot find module '${edge.specifier}': .dockerignore excludes it`;
+    }
     this.units.set(path, unit);
   }
 

@@ -2,6 +2,7 @@
 
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
+import { ignoredFiles } from "../dockerignore.mjs";
 import { copyPackages, copyProject, generatedFiles, OUTPUT, projectFiles, STAMP } from "../files.mjs";
 import { ADAPTER, digest, readIfPresent } from "../install.mjs";
 import { installIntl, intlDigest } from "../intl/pack.mjs";
@@ -13,6 +14,7 @@ import { NO_READS, snapshot } from "./snapshot.mjs";
 
 const SHARED_STAMP = ".euston/typescript-shared";
 const READS = ".euston/typescript-variables";
+const NAMED_MAX = 5;
 
 /** The variables that mattered to the last snapshot. @param {string[]} variables */
 function readByPackages(variables) {
@@ -59,7 +61,8 @@ export async function buildProcess(given, toolchain, load, variables) {
   const contents = (/** @type {RegExp} */ pattern) => files.filter((path) => pattern.test(path)).map(readIfPresent);
   const tools = digest(toolchain, adapterDigest("build"));
   const installed = readIfPresent(".euston/typescript-packages");
-  const graph = new Graph(load, digest(tools, installed, ...contents(/(^|\/)(package|[jt]sconfig[^/]*)\.json$/)), files);
+  const ignored = ignoredFiles(readIfPresent(".dockerignore"), files, entry);
+  const graph = new Graph(load, digest(tools, installed, ...contents(/(^|\/)(package|[jt]sconfig[^/]*)\.json$/)), files, ignored);
   let planned;
   try {
     planned = await plan(graph, entry, files, JSON.parse(process.env.EUSTON_COMMANDS || "[]"));
@@ -102,6 +105,8 @@ export async function buildProcess(given, toolchain, load, variables) {
     writeArchive("shared/compiled-packages", graph, shared);
   });
   rmSync(join(OUTPUT, "files/app"), { recursive: true, force: true });
-  copyProject(files, directories);
+  const left = new Set([...ignored].filter((path) => !graph.units.has(path)));
+  if (left.size > 0) say(`.dockerignore excludes ${[...left].slice(0, NAMED_MAX).join(", ")}${left.size > NAMED_MAX ? ` and ${left.size - NAMED_MAX} more` : ""}`);
+  copyProject(files.filter((path) => !left.has(path)), directories);
   writeArchive("files/compiled", graph, project, names);
 }

@@ -2,7 +2,7 @@
 
 import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, extname, join, normalize, relative } from "node:path";
-import { MISSING_MODULES, packageName, VIEW_ENGINES } from "../modules.mjs";
+import { isNative, MISSING_MODULES, NATIVE_PASSWORDS, NEEDS_WEBSOCKETS, packageName, VIEW_ENGINES } from "../modules.mjs";
 import { BuildError, say, warn } from "../report.mjs";
 import { INTERFACE, isOwn, LOADERS } from "../sources.mjs";
 import { computedImports, packageDirectory } from "./computed.mjs";
@@ -53,10 +53,13 @@ function listMissing(graph, paths) {
   const importers = new Map();
   for (const path of paths.filter((one) => !isOwn(one))) {
     for (const { specifier, target } of graph.unit(path).imports) {
-      const name = isMissing(target) ? target : target.startsWith("!") && (specifier.startsWith("node:") || (!target.startsWith("!Cannot find") && packageDirectory(packageName(specifier), path))) && specifier;
+      const name = isMissing(target) ? target : target.startsWith("!") && (specifier.startsWith("node:") || (!target.startsWith("!Cannot find") && !(specifier.endsWith(".node") && isNative(packageRoot(path) ?? "")) && packageDirectory(packageName(specifier), path))) && specifier;
       if (name) importers.set(name, (importers.get(name) ?? new Set()).add(packageRoot(path)?.split("node_modules/").at(-1)));
     }
   }
+  const roots = [...new Set(paths.flatMap((path) => packageRoot(path) ?? []))];
+  const native = roots.filter(isNative).map((root) => root.replace(/.*node_modules\//, "")).filter((name) => !NATIVE_PASSWORDS.test(name));
+  if (native.length > 0) importers.set("native code", new Set(native));
   const list = [...importers].map(([name, packages]) => `${name} (${[...packages].sort().join(", ")})`).sort();
   if (list.length > 0) say(`packages import modules that a sandbox lacks, and fail if they use them: ${list.join(", ")}`);
 }
@@ -71,6 +74,7 @@ function check(graph, paths) {
       const missing = members.find((name) => graph.units.get(target)?.exported?.includes(name) === false);
       if (missing) errors.push(`${path}:${line}: ${specifier} has no export named ${missing}`);
       if (isMissing(target)) warn(`${path}:${line}: the functions of ${specifier} fail in a sandbox`);
+      if (NEEDS_WEBSOCKETS.test(specifier)) warn(`${path}:${line}: the WebSocket connections of ${specifier} fail in a sandbox; use server-sent events`);
       if (target === "node:cluster") warn(`${path}:${line}: cluster.fork fails in a sandbox; set \`workers\` under [sandbox] in euston.toml`);
       if (!target.startsWith("!")) continue;
       // The program can catch the failure of a call.
@@ -119,7 +123,7 @@ export async function plan(graph, entry, files, commands) {
   check(graph, certain);
   /** As after `npm install --omit=dev`. @param {{ specifier: string, target: string }} edge @param {string} importer */
   const isAvailable = ({ specifier, target }, importer) => isSmall(target) && !BUILD_TOOLS.test(specifier) && !(isOwn(importer) && packageName(specifier) in devDependencies && !installed.includes(packageName(specifier)));
-  const used = new Set([...certain, ...served, ...(await graph.reach(ownScripts.filter(isSmall), isAvailable))]);
+  const used = new Set([...certain, ...served, ...(await graph.reach(ownScripts.filter((path) => isSmall(path) && !graph.ignored.has(path)), isAvailable))]);
   for (const path of used) {
     if (!graph.unit(path).computed) continue;
     const found = await computedImports(graph, path);

@@ -42,7 +42,7 @@ export function analyse(program) {
   /** @type {Node[]} */
   const ancestors = [];
   const found = {
-    /** @type {{ specifier: string, kind: ImportKind, start: number, isEager: boolean }[]} */
+    /** @type {{ specifier: string, kind: ImportKind, start: number, isEager: boolean, isInTry: boolean }[]} */
     imports: [],
     /** The uses of imported names. @type {{ node: Node, isCalled: boolean, isShorthand: boolean }[]} */
     references: [],
@@ -93,7 +93,7 @@ export function analyse(program) {
     const specifier = literalText(isRequire ? node.arguments[0] : node.source);
     if (specifier !== undefined) {
       const kind = isRequire ? "require-call" : type === "ImportExpression" ? "dynamic-import" : "import-statement";
-      found.imports.push({ specifier, kind, start, isEager: isEager && kind !== "dynamic-import" && !node.callee?.property });
+      found.imports.push({ specifier, kind, start, isEager: isEager && kind !== "dynamic-import" && !node.callee?.property, isInTry: ancestors.some((one) => one.type === "TryStatement") });
     }
     if (specifier === undefined && (isRequire || type === "ImportExpression")) found.hasComputedImport = true;
     if (specifier !== undefined && isRequire && node.callee.property) found.located.push(specifier);
