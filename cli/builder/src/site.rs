@@ -31,7 +31,9 @@ const TOOLS: &[(&str, &str, &str, Output)] = &[
         "next",
         "Next.js",
         "out",
-        Output::Server("`output: \"export\"`"),
+        Output::Server(
+            "`output: \"export\"`. To run the server, set `output: \"standalone\"` and run `euston init` again in its directory",
+        ),
     ),
     (
         "nuxt",

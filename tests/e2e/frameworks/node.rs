@@ -79,7 +79,11 @@ mod nightly {
         let mut project = copy(name)?;
         let path = format!("{}:{}", tools.display(), std::env::var("PATH").unwrap());
         project.env.push(("PATH".into(), path));
-        for name in ["ASTRO_TELEMETRY_DISABLED", "npm_config_ignore_scripts"] {
+        for name in [
+            "ASTRO_TELEMETRY_DISABLED",
+            "NEXT_TELEMETRY_DISABLED",
+            "npm_config_ignore_scripts",
+        ] {
             project.env.push((name.into(), "true".into()));
         }
         succeed(project.command(binary()).arg("init"));
@@ -132,6 +136,11 @@ mod nightly {
     #[test]
     fn the_server_of_sveltekit_runs() {
         check_server("sveltekit");
+    }
+
+    #[test]
+    fn the_server_of_next_runs() {
+        check_server("next");
     }
 
     #[test]

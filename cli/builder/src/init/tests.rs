@@ -206,6 +206,41 @@ fn only_the_client_files_of_a_generated_server_are_static() {
 }
 
 #[test]
+fn the_packages_of_a_workspace_are_built_before_their_users() {
+    let package = |name: &str, used: &str| {
+        serde_json::json!({"name": name, "scripts": {"build": "tsc"}, "dependencies": {used: "*"}})
+            .to_string()
+    };
+    let files: Files<'_> = &[
+        ("api/index.ts", HONO),
+        ("api/package.json", &package("api", "mail")),
+        ("mail/package.json", &package("mail", "text")),
+        ("text/package.json", &package("text", "mail")),
+        ("unused/package.json", &package("unused", "api")),
+    ];
+    let Plan { text, .. } = plan(files).unwrap();
+    let steps = text.split("(cd ./").skip(1);
+    let directories = Vec::from_iter(steps.filter_map(|step| step.split(' ').next()));
+    assert_eq!(directories, ["text", "mail", "api"]);
+}
+
+#[test]
+fn only_the_standalone_output_of_next_is_a_server() {
+    let package = r#"{"scripts": {"build": "next build", "start": "next start"}, "dependencies": {"next": "16"}}"#;
+    for (config, is_server) in [
+        ("output: 'standalone'", true),
+        ("// output: 'standalone'\noutput: 'export'", false),
+        ("output: 'standalone', distDir: 'a'", false),
+    ] {
+        let files = [("package.json", package), ("next.config.ts", config)];
+        let Plan { text, .. } = plan(&files).unwrap();
+        let parts = ["standalone/server.js", "build && cp -R", "[static]"];
+        let expected = [is_server, is_server, !is_server];
+        assert_eq!(parts.map(|part| text.contains(part)), expected, "{text}");
+    }
+}
+
+#[test]
 fn static_files_are_served_alone_or_beside_a_handler() {
     check(&[("index.html", "")], "a static site", r#"directory = ".""#);
     check(

@@ -28,7 +28,7 @@ const FRAMEWORKS: &[(&[&str], &str)] = &[
     (&["new Koa", "new koa"], "Koa"),
 ];
 const SQLITE_FILES: &str =
-    "name its file under [stores], as in `sqlite-files = { \"app.db\" = \"default\" }`";
+    "name its SQLite file under [stores], as in `sqlite-files = { \"FILE\" = \"default\" }`";
 
 const PACKAGES: &[Limit] = &[
     (
@@ -177,15 +177,22 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     let script = package.and_then(|package| package.script("build"));
     // Without a `start` script, the adapter compiles the source itself.
     let script = script.filter(|_| start.is_some()).map(|_| "build");
-    let before = package.and_then(|package| match package.directory {
+    let mut before = package.and_then(|package| match package.directory {
         "" => script.map(|_| BUILD.to_owned()),
         // The adapter installs only the packages at the top.
-        _ => Some(package.command(tree, script)),
+        _ => {
+            let mut commands = workspace_builds(tree, &packages, package, &mut Vec::new());
+            commands.push(package.command(tree, script));
+            Some(commands.join(" && "))
+        }
     });
     let mut entry = path.to_owned();
     if let Some((package, start)) = package.zip(start) {
         entry = join(package.directory, &start.entry);
         warnings.extend(start.warnings);
+        if let Some((command, after)) = before.as_mut().zip(start.after_build) {
+            *command += &format!(" && {after}");
+        }
     }
     Some(Handler {
         kind,
@@ -199,6 +206,27 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
         },
         warnings,
     })
+}
+
+/// The commands that build the project's own packages among the dependencies of `package`, in the order of their use.
+fn workspace_builds<'a>(
+    tree: &Tree,
+    all: &[Package<'a>],
+    package: &Package<'a>,
+    visited: &mut Vec<&'a str>,
+) -> Vec<String> {
+    visited.push(package.directory);
+    let mut commands = Vec::new();
+    for other in all {
+        let name = other.json["name"].as_str();
+        if name.is_some_and(|name| package.has(name)) && !visited.contains(&other.directory) {
+            commands.extend(workspace_builds(tree, all, other, visited));
+            if other.script("build").is_some() {
+                commands.push(other.command(tree, Some("build")));
+            }
+        }
+    }
+    commands
 }
 
 /// The package whose `start` script or framework runs the handler.

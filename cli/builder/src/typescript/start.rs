@@ -34,6 +34,8 @@ pub(crate) struct Start {
     pub(crate) args: Vec<String>,
     /// The part of the build's output that is meant for browsers.
     pub(crate) client: Option<String>,
+    /// A shell command that completes the output of the `build` script.
+    pub(crate) after_build: Option<&'static str>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -41,7 +43,8 @@ impl Start {
     pub(crate) fn read(tree: &Tree, package: &Package<'_>) -> Option<Self> {
         let mut scripts = ["start", "start:prod"].into_iter();
         let scripted = scripts.find_map(|name| from_script(tree, package, name));
-        match (generated(tree, package), scripted) {
+        let generated = next(tree, package).or_else(|| generated(tree, package));
+        match (generated, scripted) {
             (Some(mut start), Some(scripted)) if start.entry == scripted.entry => {
                 start.args = scripted.args;
                 start.warnings.extend(scripted.warnings);
@@ -52,6 +55,28 @@ impl Start {
             (start, scripted) => start.or(scripted),
         }
     }
+}
+
+/// Next.js serves its own files, because its `proxy.ts` may protect them.
+fn next(tree: &Tree, package: &Package<'_>) -> Option<Start> {
+    package.script("build")?;
+    let mut files = tree.named(|name| name.starts_with("next.config."));
+    files.retain(|(path, _)| tree::parent(path) == package.directory);
+    tree::find(&files, &["\"standalone\"", "'standalone'"])?;
+    // The server has another path in a workspace, and with these settings.
+    let is_plain = package.directory.is_empty()
+        && tree::find(&files, &["distDir", "outputFileTracingRoot"]).is_none();
+    is_plain.then(|| Start {
+        kind: Some("Next.js"),
+        entry: ".next/standalone/server.js".to_owned(),
+        after_build: Some(
+            "cp -R .next/static .next/standalone/.next && (test ! -d public || cp -R public .next/standalone)",
+        ),
+        warnings: vec![
+            "next: its edge runtime and its image optimisation do not run; use proxy.ts instead of middleware.ts, and set `images.unoptimized`".to_owned(),
+        ],
+        ..Start::default()
+    })
 }
 
 fn generated(tree: &Tree, package: &Package<'_>) -> Option<Start> {
