@@ -16,11 +16,12 @@ use crate::rows::{Figure, Rows};
 use crate::servers::{Agent, until};
 use crate::throughput::responds;
 
-/// The rows, and their paths in the guest. The others are compared with the first.
-const METHODS: [(&str, &str); 3] = [
-    ("commit, then POST", "/post"),
-    ("in a transaction", "/transaction"),
-    ("by a SQL trigger", "/trigger"),
+/// The rows, and their paths in the guest. Every second one is compared with the one before it.
+const METHODS: [(&str, &str); 4] = [
+    ("transaction, then POST", "/transaction-and-post"),
+    ("transaction with the event", "/transaction"),
+    ("statement, then POST", "/post"),
+    ("statement with a SQL trigger", "/trigger"),
 ];
 const PRODUCERS: [usize; 3] = [1, 4, 64];
 
@@ -70,7 +71,7 @@ pub(super) async fn measure(
                 .context("no round has run")?;
             let rate = median.requests_per_second;
             rows.push(name, Figure::Load(median));
-            match baseline {
+            match baseline.take() {
                 None => baseline = Some(rate),
                 Some(baseline) => {
                     let (value, unit) = (rate / baseline, "times as fast");

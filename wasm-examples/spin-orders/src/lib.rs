@@ -5,7 +5,8 @@
 //! | `/schema` | creates the table |
 //! | `/transaction` | one transaction with the row and the event |
 //! | `/trigger` | the same in one statement, by a SQL trigger |
-//! | `/post` | a commit, and then a POST to the Broker at `K_SINK` |
+//! | `/post` | one statement, and then a POST to the Broker at `K_SINK` |
+//! | `/transaction-and-post` | the same with `BEGIN` and `COMMIT` |
 
 use spin_sdk::http::body::IncomingBodyExt;
 use spin_sdk::http::{IntoResponse, Request, Response, StatusCode};
@@ -56,8 +57,14 @@ async fn route(request: Request) -> Result<StatusCode> {
             run(&db, BOTH, [id.into(), type_.into(), data.into()]).await?;
             Ok(StatusCode::ACCEPTED)
         }
-        "/post" => {
-            run(&db, ORDER, [id.into()]).await?;
+        path @ ("/post" | "/transaction-and-post") => {
+            if path == "/post" {
+                run(&db, ORDER, [id.into()]).await?;
+            } else {
+                run(&db, "BEGIN", []).await?;
+                run(&db, ORDER, [id.into()]).await?;
+                run(&db, "COMMIT", []).await?;
+            }
             let event = Request::post(std::env::var("K_SINK")?)
                 .header("ce-specversion", "1.0")
                 .header("ce-source", "/orders")
