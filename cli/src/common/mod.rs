@@ -21,3 +21,4 @@ pub(crate) mod sessions;
 pub(crate) mod signals;
 pub(crate) mod streaming;
 pub(crate) mod unreachable;
+pub(crate) mod version;

@@ -5,8 +5,7 @@ use anyhow::bail;
 use super::json::text;
 use super::plan::Plan;
 use super::target::Target;
-
-const SINCE: (u32, u32) = (0, 4);
+use crate::common::version::earlier;
 
 /// # Errors
 /// If the plan needs something that such a member lacks.
@@ -59,27 +58,4 @@ pub(super) async fn outdated(target: &Target) -> anyhow::Result<Option<String>> 
         .chain([&*server])
         .find_map(earlier)
         .map(str::to_owned))
-}
-
-/// Euston's part of a Kubernetes version, if it precedes [`SINCE`].
-fn earlier(version: &str) -> Option<&str> {
-    let (_, own) = version.split_once("+euston-")?;
-    let mut numbers = own.split('.').map_while(|number| number.parse().ok());
-    ((numbers.next()?, numbers.next()?) < SINCE).then_some(own)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn versions_are_compared_by_number() {
-        let versions = [
-            "v1.34.0+euston-0.3.0",
-            "v1.34.0+euston-0.4.0",
-            "v1.34.0+euston-0.10.0",
-            "v1.34.0",
-        ];
-        assert_eq!(versions.map(earlier), [Some("0.3.0"), None, None, None]);
-    }
 }

@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::common::output::printable;
-use crate::common::streaming;
+use crate::common::{streaming, version};
 
 /// For a response to begin, and for each further chunk.
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -44,6 +44,11 @@ pub(super) async fn send(
     let path = events_path(broker);
     let (mut headers, body) = event.to_http();
     if let Some(key) = key {
+        let server = tokio::time::timeout(TIMEOUT, Box::pin(client.apiserver_version())).await;
+        let server = server.map_err(|_| anyhow!("no response within {TIMEOUT:?}"))??;
+        if let Some(version) = version::earlier(&server.git_version) {
+            bail!("the server runs Euston {version}, which ignores idempotency keys; upgrade it");
+        }
         headers.insert(idempotency::HEADER, key.parse()?);
     }
     let sent = exchange(client, Method::POST, &path, (headers, body));

@@ -232,7 +232,7 @@ fn check_waiting_events(facts: &Facts, out: &mut Vec<Problem>) {
             true if waiting.seconds < LATE_SECONDS.unsigned_abs() => continue,
             true => (
                 "it does not accept them",
-                "clear its backlogs and dead letters, or raise its limit or the quota events.euston.dev/bytes",
+                "raise its euston.dev/max-backlog-size or the quota events.euston.dev/bytes, or clear its backlogs and dead letters",
             ),
             false => (
                 "it does not exist",
