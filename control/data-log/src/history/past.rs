@@ -31,6 +31,8 @@ pub(crate) struct Past {
     pub(crate) point: Point,
     /// The start of the next content that can be restored.
     pub(crate) next_from: u64,
+    /// Whether a marked point before that has been dropped.
+    pub(crate) skips_mark: bool,
     /// Those that the overlay does not have yet.
     segments: Vec<(FileReader, Segment)>,
     overlay: Overlay,
@@ -107,6 +109,10 @@ pub(crate) fn lookup(store: &Store, name: &Name, time: u64) -> io::Result<Lookup
     Ok(Lookup::Found(Box::new(Past {
         point,
         next_from,
+        skips_mark: segments
+            .first()
+            .and_then(|(_, one)| one.coarse)
+            .is_some_and(|one| one.skips_mark),
         segments,
         overlay,
         base,

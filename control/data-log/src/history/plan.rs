@@ -18,6 +18,9 @@ const EXACT_SHARE: u64 = 8;
 /// How long a migration, restore or import can be undone even if it is larger than the budget.
 const GRACE: u64 = 3600 * SECOND;
 
+/// A notable write may repeat one within this time before it.
+const REPETITION: u64 = 3600 * SECOND;
+
 /// The time that has passed since a log time.
 pub(crate) type Age<'a> = &'a (dyn Fn(u64) -> u64 + Sync);
 
@@ -38,6 +41,7 @@ pub(crate) enum Step {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     Spare,
+    Notable,
     /// Without it, a seventh of the period has no point: by default, a day.
     Daily,
     /// Without it, half of the period has none.
@@ -218,6 +222,7 @@ impl<'a> Planner<'a> {
                 .coarse
                 .is_some_and(|one| one.is_protected)
         };
+        let is_notable = |at: &usize| self.segments[*at].coarse.is_some_and(|one| one.is_notable);
         let protected = Vec::from_iter(
             (0..self.coarse)
                 .rev()
@@ -238,6 +243,16 @@ impl<'a> Planner<'a> {
                 return (Rank::Protected, setback, merged);
             }
             let rank = match self.span(merged.clone()) {
+                gap if gap <= self.period / 7 && group.clone().any(|at| is_notable(&at)) => {
+                    let recent =
+                        (0..group.start).filter(|at| point(*at).until + REPETITION > last.until);
+                    let repeated = recent.filter(is_notable).count() as f64;
+                    return (
+                        Rank::Notable,
+                        if repeated > 0.0 { -repeated } else { setback },
+                        merged,
+                    );
+                }
                 gap if gap <= self.period / 7 => Rank::Spare,
                 gap if gap <= self.period / 2 => Rank::Daily,
                 gap => return (Rank::Spanning, gap as f64, merged),

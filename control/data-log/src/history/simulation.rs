@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Cursor, Read, Seek};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -164,14 +165,18 @@ impl Simulation {
     }
 
     /// Commits new values for `length` bytes in each of some rows, after a pause.
-    fn update(&mut self, pause: u64, rows: std::ops::Range<usize>, length: usize) {
+    fn update(&mut self, pause: u64, rows: Range<usize>, length: usize) {
+        self.write(pause, rows, 100..100 + length);
+    }
+
+    fn write(&mut self, pause: u64, rows: Range<usize>, within: Range<usize>) {
         self.now += pause;
         let (bytes, name) = (rows.start * PAGE..rows.end * PAGE, &self.memory.name);
         let mut pages = self.content[bytes.clone()].to_vec();
         for (row, page) in rows.zip(pages.chunks_mut(PAGE)) {
-            let value = &mut page[100..100 + length];
+            let value = &mut page[within.clone()];
             self.changes
-                .push((self.now, row * PAGE + 100, (*value).into()));
+                .push((self.now, row * PAGE + within.start, (*value).into()));
             self.random.fill(value);
         }
         let extents = [Extent {
@@ -385,6 +390,30 @@ fn the_state_before_a_burst_or_a_migration_outlives_the_states_within_it() {
         assert_eq!(database.setback(before), Some(0), "{budget} {retry}");
         assert_eq!(database.setback(START).is_some(), budget == 128);
     }
+}
+
+#[test]
+fn a_repeated_mistake_soon_after_another_large_write_can_be_undone() {
+    let mut database = Simulation::new(32, Some(160));
+    database.run(100 * SECOND, SECOND, 3900);
+    database.update(SECOND, 0..32, 3900);
+    database.run(5 * SECOND, SECOND, 3900);
+    let before = database.now;
+    for _ in 0..12 {
+        database.update(SECOND, 0..32, 3900);
+        database.run(20 * SECOND, SECOND, 3900);
+    }
+    assert_eq!(database.setback(before), Some(0));
+}
+
+#[test]
+fn the_state_before_a_change_of_the_schema_outlives_ordinary_ones() {
+    let mut database = Simulation::new(16, Some(80));
+    database.run(100 * SECOND, SECOND, 3900);
+    let before = database.now;
+    database.write(SECOND, 0..1, 40..44);
+    database.run(600 * SECOND, SECOND, 3900);
+    assert_eq!(database.setback(before), Some(0));
 }
 
 #[test]

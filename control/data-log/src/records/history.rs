@@ -89,9 +89,25 @@ pub(crate) struct Coarse {
     /// Its point is marked, or precedes a burst of writes.
     #[prost(bool, tag = "1")]
     pub(crate) is_protected: bool,
-    /// The recent peak of the bytes per point at its end, by which the next burst is recognized.
-    #[prost(uint64, tag = "2")]
-    pub(crate) write_peak: u64,
+    /// Its point precedes a large write or a change of the schema.
+    #[prost(bool, tag = "2")]
+    pub(crate) is_notable: bool,
+    /// A marked point after its own has been dropped.
+    #[prost(bool, tag = "3")]
+    pub(crate) skips_mark: bool,
+    /// Of the last coarse segment, that at its end.
+    #[prost(message, required, tag = "4")]
+    pub(crate) load: Load,
+}
+
+/// Bytes that were saved after one point, by which the next burst is recognized.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Load {
+    /// The most, decaying with time.
+    #[prost(double, tag = "1")]
+    pub(crate) peak: f64,
+    #[prost(double, tag = "2")]
+    pub(crate) last: f64,
 }
 
 /// A past content of a database.

@@ -50,6 +50,8 @@ pub struct Restored {
     pub time: SystemTime,
     /// If `time` is not the requested one, the next time that can be restored.
     pub next: Option<SystemTime>,
+    /// Whether a migration, restore or import lies between `time` and `next`, and has lost its own point.
+    pub skips_mark: bool,
     /// The size of the content.
     pub size: u64,
     /// The time that restores the replaced content.
@@ -259,7 +261,8 @@ impl Service {
         let Some(mut past) = found? else {
             return Ok(None);
         };
-        let (point, next_from, mut undo) = (past.point, past.next_from, None);
+        let (point, next_from, skips_mark, mut undo) =
+            (past.point, past.next_from, past.skips_mark, None);
         times.push(probable);
         times.retain(|other| *other != to && !(point.from..point.until).contains(other));
         if point.until != u64::MAX && timeline.is_postdated(point.until) {
@@ -288,6 +291,7 @@ impl Service {
                 false => date_of(point.until.saturating_sub(1)),
             },
             next: (to >= point.until).then(|| date_of(next_from)),
+            skips_mark: skips_mark && to >= point.until,
             size: point.size,
             undo: undo.map(date_of),
             uncertain: bounds

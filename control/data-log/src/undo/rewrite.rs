@@ -8,12 +8,9 @@ use euston_data::log::{Append, CHUNK_BYTES};
 
 use super::format::{self, Entry, Format, Writer, invalid};
 use super::scratch::{Coverage, relative};
-use super::thinning::Selection;
+use super::thinning::{Changes, Selection};
 use crate::records;
-use crate::records::history::{Coarse, Point, Segment};
-
-/// About what an entry takes beside its bytes.
-const ENTRY_OVERHEAD: u64 = 4;
+use crate::records::history::{Coarse, Load, Point, Segment};
 
 pub(crate) trait Files {
     fn open(&self, segment: &Segment) -> io::Result<impl Read + Seek>;
@@ -101,22 +98,22 @@ impl Rewrite {
                 Ok(new)
             }
             Job::Thin(spacing) => {
-                let bytes = old.iter().map(|one| one.bytes).sum();
+                let largest = old.iter().fold(0, |most, one| one.bytes.max(most));
                 let mut selection =
-                    Selection::new(spacing, bytes, self.peak_before(self.range.start));
-                self.scan(files, &mut |point, bytes| selection.push(point, bytes))?;
-                self.write(files, &|point| match selection.keeps(point) {
-                    true => Treatment::BeginSegment(Some(Coarse {
-                        is_protected: selection.is_protected(point),
-                        write_peak: selection.peak as u64,
-                    })),
-                    false => Treatment::Drop,
+                    Selection::new(spacing, largest, self.load_before(self.range.start));
+                self.scan(files, &mut |point, changes| selection.push(point, changes))?;
+                self.write(files, &|point| match selection.verdict(point) {
+                    None => Treatment::Drop,
+                    coarse => Treatment::BeginSegment(coarse),
                 })
             }
             Job::Merge => {
-                let write_peak = self.peak_before(self.range.end);
                 let coarse = Coarse {
-                    write_peak,
+                    load: self.load_before(self.range.end),
+                    skips_mark: old
+                        .iter()
+                        .flat_map(|one| one.coarse)
+                        .any(|one| one.skips_mark),
                     ..first.coarse.unwrap_or_default()
                 };
                 self.write(files, &|point| match point.from == first.first.from {
@@ -127,26 +124,26 @@ impl Rewrite {
         }
     }
 
-    fn peak_before(&self, index: usize) -> u64 {
+    fn load_before(&self, index: usize) -> Load {
         let coarse = self.segments[..index].last().and_then(|one| one.coarse);
-        coarse.unwrap_or_default().write_peak
+        coarse.unwrap_or_default().load
     }
 
-    /// Visits each point with the bytes that were saved after it.
-    fn scan(&self, files: &impl Files, visit: &mut dyn FnMut(Point, u64)) -> io::Result<()> {
-        let (mut last, mut bytes) = (None, 0);
+    /// Visits each point with the changes after it.
+    fn scan(&self, files: &impl Files, visit: &mut dyn FnMut(Point, Changes)) -> io::Result<()> {
+        let (mut last, mut changes) = (None, Changes::default());
         read_all(files, self.old(), &mut |entry| {
             match entry {
                 Entry::Point(point) => {
                     if let Some(last) = last.replace(point) {
-                        visit(last, std::mem::take(&mut bytes));
+                        visit(last, std::mem::take(&mut changes));
                     }
                 }
-                Entry::Saved(_, data) => bytes += data.len() as u64 + ENTRY_OVERHEAD,
+                Entry::Saved(offset, data) => changes.add(offset, data.len() as u64),
             }
             Ok(())
         })?;
-        visit(last.ok_or_else(invalid)?, bytes);
+        visit(last.ok_or_else(invalid)?, changes);
         Ok(())
     }
 
@@ -201,7 +198,11 @@ impl Rewrite {
             match entry {
                 Entry::Point(point) => {
                     match treat(&point) {
-                        Treatment::Drop => return Ok(()),
+                        Treatment::Drop => {
+                            let coarse = new.last_mut().and_then(|one| one.coarse.as_mut());
+                            coarse.ok_or_else(invalid)?.skips_mark |= point.is_marked;
+                            return Ok(());
+                        }
                         Treatment::Keep => {}
                         Treatment::BeginSegment(coarse) => {
                             append(files, &mut new, &writer.finish())?;

@@ -261,3 +261,29 @@ async fn the_histories_of_a_namespace_share_four_times_its_quota() {
         "{all:?}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_point_that_did_not_fit_is_reported() {
+    let site = Site::with_history(181, 40 * PAGE as u64);
+    let ((server, mut owner), mut marks) = (start(&site, 11).await, Vec::new());
+    for round in 1..7 {
+        marks.push(server.mark(&owner.name).await);
+        owner
+            .write(&server, (PAGE, &noise(round, 10)), false)
+            .await
+            .unwrap();
+    }
+    maintain(&server, Duration::ZERO).await;
+    let mut lost = Vec::new();
+    for mark in marks {
+        let found = server
+            .data
+            .restore(&owner.name, mark, None)
+            .await
+            .unwrap()
+            .unwrap();
+        assert_eq!(found.skips_mark, found.time != mark);
+        lost.push(found.skips_mark);
+    }
+    assert!(!lost[0] && !lost[5] && lost.contains(&true), "{lost:?}");
+}

@@ -166,7 +166,8 @@ async fn run(seed: u64) {
                     "{at}"
                 );
                 assert!(
-                    mark.is_none_or(|mark| restored.time == to && mark.1 == content),
+                    restored.skips_mark
+                        || mark.is_none_or(|mark| restored.time == to && mark.1 == content),
                     "{at}"
                 );
                 compared += 1;

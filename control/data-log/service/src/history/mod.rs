@@ -167,11 +167,17 @@ fn large_gap(
     requested: Timestamp,
     [before, after]: [Timestamp; 2],
     now: Timestamp,
+    skips_mark: bool,
 ) -> Option<String> {
     let tolerance = (now.duration_since(requested) / 2).max(SignedDuration::from_secs(1));
-    (requested.duration_since(before) > tolerance).then(|| {
-        format!("the history has no point near {requested}: restore to {before} or to {after}")
-    })
+    let why = match skips_mark {
+        true => "may take back another migration or restore",
+        false if requested.duration_since(before) > tolerance => "is much earlier",
+        false => return None,
+    };
+    Some(format!(
+        "the last point before {requested} {why}: restore to {before} or to {after}"
+    ))
 }
 
 fn is_of_earlier_namespace(api: &ApiServer, one: &DeletedSummary) -> bool {
@@ -306,7 +312,9 @@ impl Histories {
                     .filter(|_| !options.allow_uncertain)
                     .map(uncertainty);
                 let around = found.next.map(|next| [found.time, next].map(timestamp));
-                if let Some(why) = doubt.or_else(|| large_gap(requested, around?, now)) {
+                if let Some(why) =
+                    doubt.or_else(|| large_gap(requested, around?, now, found.skips_mark))
+                {
                     return Err(Error::Invalid(format!("{why}; nothing was changed")));
                 }
             }
@@ -537,7 +545,7 @@ mod tests {
     fn a_point_must_be_named_if_it_takes_back_half_as_much_again() {
         let at = |second| Timestamp::from_second(second).unwrap();
         let is_refused =
-            |(before, now)| large_gap(at(100), [at(before), at(101)], at(now)).is_some();
+            |(before, now)| large_gap(at(100), [at(before), at(101)], at(now), false).is_some();
         assert_eq!(
             [(99, 101), (50, 200), (49, 200)].map(is_refused),
             [false, false, true]
