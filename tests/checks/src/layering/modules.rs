@@ -129,7 +129,7 @@ fn the_command_line_imports_only_lower_layers() {
                 "retries",
                 "sessions",
             ],
-            &["terminal", "unreachable"],
+            &["terminal", "unreachable", "version"],
         ],
     );
 }
