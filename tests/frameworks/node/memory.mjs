@@ -34,3 +34,7 @@ test(`${mib} MiB in each direction`, async (context) => {
 test("responses that the program never reads are released", async () => {
   for (let count = 0; count < 150; count++) assert.ok((await json(`${pod}/unread`)) < 100);
 });
+
+test("parsed URLs are released", async () => {
+  for (let count = 0; count < 50; count++) assert.ok(await json(`${pod}/urls`));
+});

@@ -33,6 +33,12 @@ messages.get("/web", (req, res) => {
   res.json([...headers, AbortSignal.any([new AbortController().signal]).aborted]);
 });
 
+messages.get("/urls", (req, res) => {
+  const long = "a".repeat(100_000);
+  for (let count = 0; count < 10; count++) new URL(`?${long}`, `http://a/?${long}`).hash = long;
+  res.json(true);
+});
+
 messages.get("/events/:name", (req, res) => res.json(events[req.params.name]?.toSorted() ?? []));
 messages.all("/watched/:name", (req, res) => {
   const seen = (events[req.params.name] = []);

@@ -12,10 +12,11 @@ import "./node/process.ts";
 import { MessageChannel, MessagePort } from "./node/worker_threads.ts";
 import { functions } from "./node/timers.ts";
 import "./pipes.ts";
-import { searchParamsOf, URLSearchParams } from "./search-params.ts";
+import { URLSearchParams } from "./search-params.ts";
 import { settings } from "./settings.ts";
 import { readAllInput } from "./stdio.ts";
 import { type Callback, guarded, requireFunction } from "./tasks.ts";
+import { URL } from "./url.ts";
 
 const resolved = Promise.resolve();
 
@@ -37,6 +38,7 @@ defineGlobals({
   ...functions,
   AbortController,
   AbortSignal,
+  URL,
   URLSearchParams,
   MessageChannel,
   MessagePort,
@@ -45,11 +47,6 @@ defineGlobals({
   queueMicrotask: (callback: Callback): void => (requireFunction(callback), void resolved.then(() => guarded(callback))),
 });
 acceptSignals();
-Object.defineProperty(URL.prototype, "searchParams", {
-  get(this: URL) {
-    return searchParamsOf(this);
-  },
-});
 // The container sets the value.
 Object.defineProperty(performance, "timeOrigin", { get: () => (noteUse("the time"), 0), configurable: true });
 if (settings.hasIntl) defineGlobals({ Intl: createIntl() });

@@ -1,5 +1,5 @@
 // Exposes functions of SpiderMonkey's embedding API that a long-running process needs, and that the pinned engine does not pass on
-// to JavaScript: the job queue, the host-defined data of promise jobs, the rejection tracker and the collector.
+// to JavaScript: the job queue, the host-defined data of promise jobs, the rejection tracker and the collector. It also makes URL free its texts.
 //
 // The engine has no symbols, so the numbers below hold for one binary. For another, find them in the output of `wasm2wat`, near the
 // text that each comment quotes. tests/frameworks/node/compare.mjs covers each hook.
@@ -26,6 +26,12 @@ const FUNCTIONS = {
   unwrap: 6678,
   /** GCRuntime::collect, the last call of Engine::eval_toplevel. The code before it has the offsets of HOOK_BINDINGS. */
   collect: 10817,
+  /** core::encode_spec_string, which the setter of the property "password" calls first, and the caller of it that constructs a URLSearchParams. */
+  encodeUrlText: 5157,
+  newSearchParams: 5507,
+  /** What the getter of "origin" calls for its text, and the last call of that. */
+  urlOrigin: 4619,
+  free: 4775,
 };
 const ADDRESSES = {
   jsContext: 2391244,
@@ -33,6 +39,8 @@ const ADDRESSES = {
   context: 2391276,
   /** The root of the Set that `trackRejection` adds to. */
   rejections: 2391292,
+  /** An unused word: the JSJitInfo of the missing setter of "origin". It holds the last text that URL has allocated. */
+  urlText: 2170932,
 };
 const JOB_QUEUE_OFFSET = 1280;
 const [OBJECT_TAG, UNDEFINED_TAG] = [-116, -125];
@@ -112,9 +120,22 @@ function replace(body, from, to) {
   return Buffer.concat([body.subarray(0, offset), Buffer.from(to), body.subarray(offset + from.length)]);
 }
 
+/** Frees the previous text of URL, and remembers the one that the function returns. URL has used each before it allocates the next. */
+const KEEP_URL_TEXT = [...call(FUNCTIONS.free, load(constant(ADDRESSES.urlText))), ...store(constant(ADDRESSES.urlText), 0, load(local(0)))];
+
+/** Inserts code where a function releases its frame, whose address is in a local. @param {number} frame @param {number} bytes @param {Code} code */
+function beforeReturn(frame, bytes, code) {
+  const release = [...local(frame), ...constant(bytes), 0x6a, 0x24, 0];
+  return (/** @type {Buffer} */ body) => replace(body, release, [...code, ...release]);
+}
+
 /** @type {Record<number, ((body: Buffer) => Buffer) | undefined>} */
 const EDITS = {
   [FUNCTIONS.print]: () => returningTrue(store(local(2), 0, constant(0)), store(local(2), 4, constant(UNDEFINED_TAG)), ...OPERATIONS.map((code, index) => ifEqual(argument(0), index, code))),
+  [FUNCTIONS.encodeUrlText]: beforeReturn(5, 16, KEEP_URL_TEXT),
+  [FUNCTIONS.urlOrigin]: beforeReturn(2, 112, KEEP_URL_TEXT),
+  // It would own such texts, so it traps. process/search-params.ts replaces it.
+  [FUNCTIONS.newSearchParams]: () => returningTrue([0x00]),
   // Each `then` and `await` records the current context,
   [FUNCTIONS.getHostDefinedData]: () => returningTrue(store(local(2), 0, load(CONTEXT))),
   // without the branch that skips this as an optimisation,
