@@ -447,21 +447,24 @@ fn the_gaps_of_a_history_that_an_earlier_release_thinned_are_found() {
     assert_eq!(database.setback(START), Some(0));
 }
 
-#[test]
-#[ignore = "a benchmark of six million commits; see docs/reference/performance.md"]
-fn a_week_of_ten_updates_a_second() {
-    let mut database = Simulation::new(16_000, None);
-    database.run(7 * DAY, SECOND / 10, 4);
-    let (bytes, exact, worst) = (
-        database.item().bytes(),
-        database.exact_reach(),
-        database.worst_setback(),
-    );
-    println!(
-        "{bytes} bytes for {} updates; exact for {} h; largest setback {} s",
-        database.changes.len(),
-        exact / HOUR,
-        worst / SECOND
-    );
-    assert!(exact >= DAY && worst < DAY);
+mod nightly {
+    use super::*;
+
+    #[test]
+    fn a_week_of_ten_updates_a_second() {
+        let mut database = Simulation::new(16_000, None);
+        database.run(7 * DAY, SECOND / 10, 4);
+        let (bytes, exact, worst) = (
+            database.item().bytes(),
+            database.exact_reach(),
+            database.worst_setback(),
+        );
+        println!(
+            "{bytes} bytes for {} updates; exact for {} h; largest setback {} s",
+            database.changes.len(),
+            exact / HOUR,
+            worst / SECOND
+        );
+        assert!(exact >= DAY && worst < DAY);
+    }
 }
