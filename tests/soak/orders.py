@@ -117,7 +117,9 @@ class Orders:
     def _deploy(self) -> None:
         flags = ["-n", self._namespace, "--name", NAME, "--replicas", "3", "--node-port", str(NODE_PORT)]
         schema = "CREATE TABLE IF NOT EXISTS orders (id INTEGER PRIMARY KEY)"
-        self._cluster.euston("deploy", f"{GUESTS}/spin-databases-async.wasm", *flags, "--sqlite", schema)
+        self._cluster.euston("deploy", f"{GUESTS}/spin-databases-async.wasm", *flags)
+        # After the pods exist, so that one of their nodes becomes the owner, and not that of the pool.
+        self._cluster.euston("db", "execute", "-n", self._namespace, "--create", DATABASE, schema)
         subscriber = {"ref": {"apiVersion": "v1", "kind": "Service", "name": "sink"}, "uri": f"/{NAME}"}
         delivery = {"retry": 1000, "backoffPolicy": "linear", "backoffDelay": "PT3S", "timeout": "PT20S"}
         version = "eventing.knative.dev/v1"
@@ -143,7 +145,7 @@ class Orders:
             nonlocal owner
             path = f"/apis/data.euston.dev/v1/namespaces/{self._namespace}/databases?fieldSelector=metadata.name={DATABASE}"
             owner = self._cluster.items(path)[0].get("status", {}).get("owner")
-            return None if owner else "it has none"
+            return None if any(machine.name == owner for machine in self._cluster.machines) else f"it is {owner}"
 
         wait_for(f"owner of {DATABASE}", find)
         return self._kill(owner)
