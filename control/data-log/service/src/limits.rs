@@ -7,22 +7,25 @@ use euston_data::names::QUOTA_BYTES;
 use euston_knative::eventing;
 use k8s_openapi::api::core::v1::ResourceQuota;
 
-/// The lowest limit. Scopes select pods and claims, so a quota with scopes does not apply.
+/// Scopes select pods and claims, so a quota with scopes does not apply.
+fn hard_limit(quota: &ResourceQuota, resource: &str) -> Option<i64> {
+    let spec = quota.spec.as_ref();
+    let spec = spec.filter(|spec| spec.scopes.is_none() && spec.scope_selector.is_none())?;
+    parse_value(spec.hard.as_ref()?.get(resource)?)
+}
+
+/// The lowest limit.
 pub(crate) fn namespace_bytes_max(quotas: &[Arc<ResourceQuota>]) -> Option<u64> {
-    let specs = quotas.iter().filter_map(|quota| quota.spec.as_ref());
-    specs
-        .filter(|spec| spec.scopes.is_none() && spec.scope_selector.is_none())
-        .filter_map(|spec| parse_value(spec.hard.as_ref()?.get(QUOTA_BYTES)?))
-        .min()
-        .map(|bytes| u64::try_from(bytes).unwrap_or(0))
+    let limits = quotas
+        .iter()
+        .filter_map(|quota| hard_limit(quota, QUOTA_BYTES));
+    limits.min().map(|bytes| u64::try_from(bytes).unwrap_or(0))
 }
 
 /// What the namespace's backlogs leave of the lowest limit on events, as of the quotas' statuses.
 pub(crate) fn event_bytes_left(quotas: &[Arc<ResourceQuota>]) -> u64 {
     let left = quotas.iter().filter_map(|quota| {
-        let spec = quota.spec.as_ref();
-        let spec = spec.filter(|spec| spec.scopes.is_none() && spec.scope_selector.is_none())?;
-        let hard = parse_value(spec.hard.as_ref()?.get(eventing::QUOTA_BYTES)?)?;
+        let hard = hard_limit(quota, eventing::QUOTA_BYTES)?;
         let used = quota
             .status
             .as_ref()
