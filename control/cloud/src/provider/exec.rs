@@ -272,7 +272,7 @@ mod tests {
     use crate::provider::ErrorCode;
 
     fn shell(script: &str) -> Exec {
-        let script = script.replace("V1", &format!(r#""apiVersion": "{API_VERSION}""#));
+        let script = script.replace("{V1", &format!(r#"{{"apiVersion": "{API_VERSION}""#));
         let config =
             json!({"command": "/bin/sh", "args": ["-c", script], "config": {"region": "r"}});
         Exec::new(serde_json::from_value(config).unwrap()).unwrap()
