@@ -43,9 +43,12 @@ pub fn history_segment(data: &[u8]) {
         ..Segment::default()
     };
     drop(undo::read(Cursor::new(data), &segment, &mut |entry| {
-        if let undo::Entry::Saved(offset, data) = entry {
-            assert!(offset + data.len() as u64 <= raft_store::FILE_BYTES_MAX);
-        }
+        let end = match entry {
+            undo::Entry::Point(_) => 0,
+            undo::Entry::Saved(offset, data) => offset + data.len() as u64,
+            undo::Entry::Moved(page, moves) => moves[moves.len() - 1].old_range(page).end,
+        };
+        assert!(end <= raft_store::FILE_BYTES_MAX);
         Ok(())
     }));
 }

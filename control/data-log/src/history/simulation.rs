@@ -118,6 +118,7 @@ impl Simulation {
     fn new(rows: usize, budget_pages: Option<usize>) -> Self {
         let (mut random, mut content) = (StdRng::seed_from_u64(rows as u64), vec![0; rows * PAGE]);
         random.fill(&mut content[..]);
+        content[..18].copy_from_slice(b"SQLite format 3\0\x10\0");
         let memory = Memory {
             name: Name::new("a", "b").unwrap(),
             keys: RefCell::default(),
@@ -170,6 +171,16 @@ impl Simulation {
     }
 
     fn write(&mut self, pause: u64, rows: Range<usize>, within: Range<usize>) {
+        self.edit(pause, rows, within, |random, value| random.fill(value));
+    }
+
+    fn edit(
+        &mut self,
+        pause: u64,
+        rows: Range<usize>,
+        within: Range<usize>,
+        edit: fn(&mut StdRng, &mut [u8]),
+    ) {
         self.now += pause;
         let (bytes, name) = (rows.start * PAGE..rows.end * PAGE, &self.memory.name);
         let mut pages = self.content[bytes.clone()].to_vec();
@@ -177,7 +188,7 @@ impl Simulation {
             let value = &mut page[within.clone()];
             self.changes
                 .push((self.now, row * PAGE + within.start, (*value).into()));
-            self.random.fill(value);
+            edit(&mut self.random, value);
         }
         let extents = [Extent {
             offset: bytes.start as u64,
@@ -329,6 +340,54 @@ impl Simulation {
             .max()
             .unwrap()
     }
+}
+
+/// Shifts and copies parts, and writes two bytes.
+fn shuffle(random: &mut StdRng, value: &mut [u8]) {
+    let mut place = || random.random_range(0..value.len() - 600);
+    let [shifted, from, to, written] = [(); 4].map(|()| place());
+    value[shifted..][..600].rotate_right(2);
+    value.copy_within(from..from + 40, to);
+    random.fill(&mut value[written..][..2]);
+}
+
+#[test]
+fn moved_bytes_take_little_space() {
+    let mut simulation = Simulation::new(8, None);
+    for row in (1..8).cycle().take(100) {
+        simulation.edit(SECOND / 10, row..row + 1, 0..PAGE, shuffle);
+    }
+    let stored: u64 = simulation
+        .item()
+        .history
+        .segments
+        .iter()
+        .map(|one| one.bytes)
+        .sum();
+    assert!(stored < 100 * 100, "{stored}");
+    for second in 1..10 {
+        assert_eq!(simulation.setback(START + second * SECOND), Some(0));
+    }
+}
+
+#[test]
+fn moved_bytes_are_restored_from_rewritten_segments() {
+    let mut simulation = Simulation::new(4, Some(24));
+    for step in 1..=3000 {
+        // Without pauses, pages are saved whole.
+        let pause = if step % 1000 < 300 { 1 } else { 20 * SECOND };
+        let row = simulation.random.random_range(1..3);
+        simulation.edit(pause, row..row + 2, 0..PAGE, shuffle);
+        if step % 100 == 0 {
+            simulation.maintain();
+            let segments = simulation.item().history.segments;
+            let from = segments[simulation.random.random_range(0..segments.len())]
+                .first
+                .from;
+            assert_eq!(simulation.setback(from), Some(0));
+        }
+    }
+    assert!(simulation.item().history.segments[0].coarse.is_some());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! What a commit saves of the pages that it overwrites.
 //!
-//! Normally that is the bytes which change. A page that changes often after one point is finally saved whole, so that the further
+//! Normally that is the bytes which change, or their new place. A page that changes often after one point is finally saved whole, so that the further
 //! commits until the next point need not read it.
 
 use std::io::{self, Read, Seek, SeekFrom};
@@ -8,7 +8,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::format::{Format, Writer};
+use super::format::{Format, PAGE_BYTES, Writer};
+use super::moves;
 
 /// Fewer equal bytes between two changes are not worth another entry.
 const WORD_BYTES: usize = 8;
@@ -16,6 +17,8 @@ const WORD_BYTES: usize = 8;
 const STRIDE_BYTES: usize = 128;
 /// The least cost of one comparison, in bytes.
 const COST_MIN: usize = 64;
+/// A commit with more writes is not searched for moves.
+const SEARCHED_WRITES_MAX: usize = 32;
 
 /// New bytes for a part of the database.
 pub(crate) struct Overwrite {
@@ -28,6 +31,17 @@ pub(crate) struct Overwrite {
 impl Overwrite {
     pub(crate) fn range(&self) -> Range<u64> {
         self.offset..self.offset + self.data.len() as u64
+    }
+
+    /// Whether it alone replaces a whole page. Thinning looks for saved bytes in the first page.
+    fn may_have_moves(&self, all: &[Self]) -> bool {
+        let range = self.range();
+        let overlaps = |one: &&Self| one.offset < range.end && range.start < one.range().end;
+        all.len() <= SEARCHED_WRITES_MAX
+            && range.start > 0
+            && range.start.is_multiple_of(PAGE_BYTES)
+            && range.end == range.start + PAGE_BYTES
+            && all.iter().filter(overlaps).count() == 1
     }
 }
 
@@ -45,6 +59,7 @@ impl Difference {
         format: Format,
     ) -> io::Result<Self> {
         let (mut writer, mut costs) = (Writer::new(format), Vec::new());
+        let mut allows_moves = (format == Format::Plain).then_some(false);
         for adjacent in writes.chunk_by(|one, next| one.range().end == next.offset) {
             let start = adjacent[0].offset;
             let mut present = vec![0; adjacent.iter().map(|one| one.data.len()).sum()];
@@ -52,7 +67,15 @@ impl Difference {
             file.read_exact(&mut present)?;
             for write in adjacent {
                 let old = &present[(write.offset - start) as usize..][..write.data.len()];
-                let changes = changes(old, &write.data);
+                let (mut changes, mut moves) = (changes(old, &write.data), Vec::new());
+                if write.may_have_moves(writes) && moves::is_promising(old, &changes) {
+                    if allows_moves.is_none() {
+                        allows_moves = Some(has_whole_pages(&mut file)?);
+                    }
+                    if allows_moves == Some(true) {
+                        moves = moves::extract(old, &write.data, &mut changes);
+                    }
+                }
                 let cost = write.cost + COST_MIN.max(changes.iter().map(Range::len).sum());
                 if cost >= old.len() {
                     writer.save(write.offset, old);
@@ -60,6 +83,7 @@ impl Difference {
                     for change in changes {
                         writer.save(write.offset + change.start as u64, &old[change]);
                     }
+                    writer.moves(write.offset / PAGE_BYTES, &moves);
                 }
                 costs.push((write.range(), cost));
             }
@@ -69,6 +93,16 @@ impl Difference {
             costs,
         })
     }
+}
+
+/// Whether SQLite's page size is a multiple of [`PAGE_BYTES`]; see <https://www.sqlite.org/fileformat2.html>. Otherwise, bytes could
+/// move past the end of an earlier content, or to a part that has been saved whole, and the history would not follow them.
+fn has_whole_pages(mut file: impl Read + Seek) -> io::Result<bool> {
+    let mut header = [0; 18];
+    file.rewind()?;
+    file.read_exact(&mut header)?;
+    let size = u64::from(u16::from_be_bytes([header[16], header[17]]));
+    Ok(header.starts_with(b"SQLite format 3\0") && (size == 1 || size >= PAGE_BYTES))
 }
 
 /// Ranges with all differences of two slices of one length.

@@ -6,10 +6,13 @@
 //! compact batch: u32 COMPACT, DEFLATED and the length of the rest | entry .., optionally as a raw DEFLATE stream
 //! entry:         0 | length-delimited Point
 //!                varint length | zigzag varint distance from the end of the batch's previous range | bytes
+//!                varint MOVES plus their number | varint page | move ..
+//! move:          varint distance from the end of the previous one | varint length | varint offset in the page after the change
 //! ```
 //! Integers are little endian.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Seek};
+use std::ops::Range;
 
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
 use prost::Message;
@@ -24,6 +27,10 @@ const DEFLATED: u32 = 1 << 30;
 const HEADER_BYTES_MAX: usize = 64 << 10;
 const HEADER_RANGES_MAX: usize = 2048;
 const ENTRY_BYTES_MAX: usize = 64 << 10;
+/// No range is longer.
+const MOVES: u64 = ENTRY_BYTES_MAX as u64;
+/// Moves stay within an aligned part of this size.
+pub(super) const PAGE_BYTES: u64 = 4096;
 /// Before compression. A batch ends when it has half of this.
 const BATCH_BYTES_MAX: usize = 512 << 10;
 /// A smaller batch is not worth the start of a compressor.
@@ -47,10 +54,28 @@ struct Header {
     lengths: Vec<u64>,
 }
 
+/// Bytes that a change has put elsewhere in their page.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Move {
+    pub(super) old: u16,
+    pub(super) new: u16,
+    pub(super) length: u16,
+}
+
+impl Move {
+    /// Where the bytes were in the database.
+    pub(crate) fn old_range(self, page: u64) -> Range<u64> {
+        let start = page * PAGE_BYTES + u64::from(self.old);
+        start..start + u64::from(self.length)
+    }
+}
+
 pub(crate) enum Entry<'a> {
     Point(Point),
     /// An offset in the database, and the bytes that were there.
     Saved(u64, &'a [u8]),
+    /// A page's number, and simultaneous moves whose old ranges ascend. They follow the saved bytes of the same change.
+    Moved(u64, &'a [Move]),
 }
 
 type Visit<'a> = &'a mut dyn FnMut(Entry) -> io::Result<()>;
@@ -138,6 +163,12 @@ fn read_entries(mut rest: &[u8], visit: Visit) -> io::Result<()> {
             visit(Entry::Point(Point::decode_length_delimited(&mut rest)?))?;
             continue;
         }
+        if length > MOVES {
+            let page = decode_varint(&mut rest)?;
+            end_of(page.saturating_mul(PAGE_BYTES), PAGE_BYTES)?;
+            visit(Entry::Moved(page, &read_moves(&mut rest, length - MOVES)?))?;
+            continue;
+        }
         let zigzag = decode_varint(&mut rest)?;
         let start = end.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg());
         end = end_of(start, length)?;
@@ -147,6 +178,21 @@ fn read_entries(mut rest: &[u8], visit: Visit) -> io::Result<()> {
         ))?;
     }
     Ok(())
+}
+
+fn read_moves(rest: &mut &[u8], count: u64) -> io::Result<Vec<Move>> {
+    let (mut moves, mut end) = (Vec::new(), 0);
+    for _ in 0..count {
+        let old = decode_varint(rest)?.saturating_add(end);
+        let (length, new) = (decode_varint(rest)?, decode_varint(rest)?);
+        if length == 0 || old.max(new).saturating_add(length) > PAGE_BYTES {
+            return Err(invalid());
+        }
+        end = old + length;
+        let [old, new, length] = [old, new, length].map(|number| number as u16);
+        moves.push(Move { old, new, length });
+    }
+    Ok(moves)
 }
 
 /// Encodes entries as batches.
@@ -201,6 +247,27 @@ impl Writer {
             self.body.extend_from_slice(part);
             self.end_full_batch();
         }
+    }
+
+    /// See [`Entry::Moved`]. Only the compact format has moves, so the rest is written in that.
+    pub(super) fn moves(&mut self, page: u64, moves: &[Move]) {
+        if moves.is_empty() {
+            return;
+        }
+        if self.format == Format::Plain {
+            self.end_batch();
+            self.format = Format::Compact;
+        }
+        encode_varint(MOVES + moves.len() as u64, &mut self.body);
+        encode_varint(page, &mut self.body);
+        let mut end = 0;
+        for one in moves {
+            for number in [one.old - end, one.length, one.new] {
+                encode_varint(number.into(), &mut self.body);
+            }
+            end = one.old + one.length;
+        }
+        self.end_full_batch();
     }
 
     /// Takes everything that has been written.

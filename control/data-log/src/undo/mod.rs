@@ -1,15 +1,19 @@
 //! The undo log of a SQLite database: points, each followed by the bytes that were overwritten after it.
 //!
-//! A byte of a point's content is the first saved copy from that point on, or else still in the database's file.
+//! A byte of a point's content is the first saved copy from that point on, or else still in the database's file. If it has moved
+//! within its page before, the search continues at its new place.
 //!
 //! | Module | Responsibility |
 //! | --- | --- |
 //! | `rewrite`, `overlay` | Makes segments smaller; collects a past content |
-//! | `thinning`, `difference` | Which points stay; which bytes a commit saves |
+//! | `composition` | Joins the changes after a point into one |
+//! | `thinning`, `difference`, `moves` | Which points stay; which bytes a commit saves; which of them have only moved |
 //! | `format`, `scratch` | Reads and writes segments; working storage in bounded memory |
 
+mod composition;
 mod difference;
 mod format;
+mod moves;
 mod overlay;
 mod rewrite;
 mod scratch;

@@ -3,8 +3,9 @@
 use std::io::{self, Read, Seek};
 use std::path::Path;
 
+use super::composition::Composition;
 use super::format::{self, Entry};
-use super::scratch::{Coverage, Scratch, relative};
+use super::scratch::{Scratch, relative};
 use crate::records::history::{Point, Segment};
 
 /// A segment's last point at or before `time`, and the start of the next one if it has that.
@@ -19,7 +20,7 @@ pub(crate) fn find_point(
             match entry {
                 Entry::Point(point) if point.from <= time => last = point,
                 Entry::Point(point) => next = next.or(Some(point.from)),
-                Entry::Saved(..) => {}
+                Entry::Saved(..) | Entry::Moved(..) => {}
             }
             Ok(())
         })?;
@@ -29,7 +30,7 @@ pub(crate) fn find_point(
 
 pub(crate) struct Overlay {
     from: u64,
-    covered: Coverage,
+    changes: Composition,
     data: Scratch,
 }
 
@@ -38,7 +39,7 @@ impl Overlay {
     pub(crate) fn new(dir: &Path, point: Point) -> Self {
         Self {
             from: point.from,
-            covered: Coverage::new(dir, point.size),
+            changes: Composition::new(dir, point.size),
             data: Scratch::new(dir, point.size),
         }
     }
@@ -50,24 +51,23 @@ impl Overlay {
             match entry {
                 Entry::Point(point) => has_begun = point.from >= self.from,
                 Entry::Saved(offset, data) if has_begun => {
-                    let mut keep = |part: std::ops::Range<u64>| {
-                        self.data.write(part.start, &data[relative(&part, offset)])
-                    };
-                    self.covered
-                        .insert(offset..offset + data.len() as u64, &mut keep)?;
+                    self.changes
+                        .save(offset, data, &mut |at, data| self.data.write(at, data))?;
                 }
-                Entry::Saved(..) => {}
+                Entry::Moved(page, moves) if has_begun => self.changes.follow(page, moves)?,
+                Entry::Saved(..) | Entry::Moved(..) => {}
             }
             Ok(())
         })
     }
 
-    /// Turns a part of the file that follows the segments into that of the point.
+    /// Turns whole pages of the file that follows the segments into those of the point.
     pub(crate) fn apply(&mut self, offset: u64, chunk: &mut [u8]) -> io::Result<()> {
-        self.covered
-            .covered(offset..offset + chunk.len() as u64, &mut |part| {
-                self.data
-                    .read(part.start, &mut chunk[relative(&part, offset)])
-            })
+        self.changes
+            .find_moved(offset, chunk, &mut |at, data| self.data.write(at, data))?;
+        (self.changes.changed).covered(offset..offset + chunk.len() as u64, &mut |part| {
+            self.data
+                .read(part.start, &mut chunk[relative(&part, offset)])
+        })
     }
 }

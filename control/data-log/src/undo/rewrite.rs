@@ -6,6 +6,7 @@ use std::path::Path;
 
 use euston_data::log::{Append, CHUNK_BYTES};
 
+use super::composition::Composition;
 use super::format::{self, Entry, Format, Writer, invalid};
 use super::scratch::{Coverage, relative};
 use super::thinning::{Changes, Selection};
@@ -140,6 +141,7 @@ impl Rewrite {
                     }
                 }
                 Entry::Saved(offset, data) => changes.add(offset, data.len() as u64),
+                Entry::Moved(_, moves) => changes.add_moves(moves.len()),
             }
             Ok(())
         })?;
@@ -174,6 +176,11 @@ impl Rewrite {
                     (Entry::Saved(offset, data), Some((changed, _))) => {
                         changed.insert(offset..offset + data.len() as u64, &mut |_| Ok(()))?;
                     }
+                    (Entry::Moved(page, moves), Some((changed, _))) => {
+                        for one in moves {
+                            changed.insert(one.old_range(page), &mut |_| Ok(()))?;
+                        }
+                    }
                     _ => {}
                 }
                 Ok(())
@@ -193,7 +200,7 @@ impl Rewrite {
             .iter()
             .fold(0, |most, one| one.peak.max(most));
         let (mut new, mut writer) = (Vec::<Segment>::new(), Writer::new(self.format));
-        let mut saved = Coverage::new(files.scratch_dir(), needed);
+        let mut saved = Composition::new(files.scratch_dir(), needed);
         read_all(files, self.old(), &mut |entry| {
             match entry {
                 Entry::Point(point) => {
@@ -203,8 +210,9 @@ impl Rewrite {
                             coarse.ok_or_else(invalid)?.skips_mark |= point.is_marked;
                             return Ok(());
                         }
-                        Treatment::Keep => {}
+                        Treatment::Keep => write_moves(files, &mut new, &mut writer, &mut saved)?,
                         Treatment::BeginSegment(coarse) => {
+                            write_moves(files, &mut new, &mut writer, &mut saved)?;
                             append(files, &mut new, &writer.finish())?;
                             new.push(Segment {
                                 file: records::random_id(),
@@ -216,29 +224,32 @@ impl Rewrite {
                     }
                     let segment = new.last_mut().ok_or_else(invalid)?;
                     (segment.peak, needed) = (segment.peak.max(point.size), needed.max(point.size));
-                    saved = Coverage::new(files.scratch_dir(), needed);
+                    saved = Composition::new(files.scratch_dir(), needed);
                     writer.point(point);
                 }
                 Entry::Saved(offset, data) => {
                     let mut range = offset..offset + data.len() as u64;
                     let mut save = |range: Range<u64>| {
-                        saved.insert(range, &mut |part| {
-                            writer.save(part.start, &data[relative(&part, offset)]);
-                            Ok(())
-                        })
+                        saved.save(
+                            range.start,
+                            &data[relative(&range, offset)],
+                            &mut |at, data| {
+                                writer.save(at, data);
+                                Ok(())
+                            },
+                        )
                     };
                     if let Some((changed, size)) = &mut changed {
                         changed.covered(range.clone(), &mut save)?;
-                        range.start = range.start.max(*size);
+                        range.start = range.start.max(*size).min(range.end);
                     }
                     save(range)?;
                 }
+                Entry::Moved(page, moves) => saved.follow(page, moves)?,
             }
-            match writer.output.len() >= CHUNK_BYTES / 2 {
-                true => append(files, &mut new, &std::mem::take(&mut writer.output)),
-                false => Ok(()),
-            }
+            append_if_large(files, &mut new, &mut writer)
         })?;
+        write_moves(files, &mut new, &mut writer, &mut saved)?;
         append(files, &mut new, &writer.finish())?;
         // Without a replacement, the earlier points would lack bytes.
         if new.is_empty() {
@@ -246,6 +257,31 @@ impl Rewrite {
         } else {
             Ok(new)
         }
+    }
+}
+
+/// Ends the changes after a point.
+fn write_moves(
+    files: &impl Files,
+    segments: &mut [Segment],
+    writer: &mut Writer,
+    changes: &mut Composition,
+) -> io::Result<()> {
+    while let Some((page, moves)) = changes.pop_moves()? {
+        writer.moves(page, &moves);
+        append_if_large(files, segments, writer)?;
+    }
+    Ok(())
+}
+
+fn append_if_large(
+    files: &impl Files,
+    segments: &mut [Segment],
+    writer: &mut Writer,
+) -> io::Result<()> {
+    match writer.output.len() >= CHUNK_BYTES / 2 {
+        true => append(files, segments, &std::mem::take(&mut writer.output)),
+        false => Ok(()),
     }
 }
 

@@ -3,11 +3,12 @@ use std::io::{self, Cursor};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use super::format::Move;
 use super::*;
 use crate::records::history::{Point, Segment};
 
-/// The points, and the saved bytes with their offsets.
-type Decoded = (Vec<Point>, Vec<(u64, u8)>);
+/// The points, the saved bytes with their offsets, and the moves with their pages.
+type Decoded = (Vec<Point>, Vec<(u64, u8)>, Vec<(u64, Vec<Move>)>);
 
 fn decode(data: &[u8], bytes: usize) -> io::Result<Decoded> {
     let (mut all, segment) = (
@@ -21,6 +22,7 @@ fn decode(data: &[u8], bytes: usize) -> io::Result<Decoded> {
         match entry {
             Entry::Point(point) => all.0.push(point),
             Entry::Saved(offset, data) => all.1.extend((offset..).zip(data.iter().copied())),
+            Entry::Moved(page, moves) => all.2.push((page, moves.to_vec())),
         }
         Ok(())
     })?;
@@ -51,6 +53,10 @@ fn random_segment(random: &mut StdRng, ranges: usize, length_max: usize) -> (Vec
             writer.save(offset, &data);
             all.1.extend((offset..).zip(data));
         }
+        let (page, length) = (random.random_range(0..1 << 27), random.random_range(1..=96));
+        let moves = [(0, 4000), (4000, 2)].map(|(old, new)| Move { old, new, length });
+        writer.moves(page, &moves);
+        all.2.push((page, moves.into()));
         segment.extend(writer.finish());
     }
     (segment, all)

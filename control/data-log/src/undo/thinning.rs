@@ -29,6 +29,10 @@ impl Changes {
         // The first bytes never change, so at offset 0 is a page that was saved whole.
         self.has_schema |= offset > 0 && (offset..offset + length).contains(&SCHEMA_COOKIE);
     }
+
+    pub(super) fn add_moves(&mut self, count: usize) {
+        self.bytes += count as u64 * ENTRY_OVERHEAD;
+    }
 }
 
 #[derive(Default)]
