@@ -164,7 +164,8 @@ impl CpuAccount {
         }
         self.with_budget(|budget| budget.charge(now, sample.used));
         sample.is_contended |= has_neighbours;
-        let own = self.classifier.record(now, sample);
+        let overhead = Duration::ZERO;
+        let own = self.classifier.record(now, Sample { overhead, ..sample });
         let class = self.namespace.record(now, own, sample);
         if class != Class::Light {
             self.share

@@ -31,6 +31,8 @@ pub(super) enum Class {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Sample {
     pub(super) used: Duration,
+    /// Further time for which it kept a request thread from other work. It counts only for its namespace.
+    pub(super) overhead: Duration,
     /// The slice belongs to a long computation, or to a command that is not a server.
     pub(super) is_computation: bool,
     /// It could have delayed another container or the node.
@@ -106,7 +108,9 @@ impl Classifier {
         let is_recent = |at: Instant| now.saturating_duration_since(at) < CONTENTION_MEMORY;
         let is_contended = state.contended_at.is_some_and(is_recent);
         let computed = sample.used * u32::from(sample.is_computation);
-        state.all.update(earned, sample.used, is_contended);
+        state
+            .all
+            .update(earned, sample.used + sample.overhead, is_contended);
         let earned = earned + (sample.used - computed) / SHORT_RATE;
         state.computations.update(earned, computed, is_contended);
         let class = match (state.computations.is_exceeded, state.all.is_exceeded) {
@@ -190,6 +194,7 @@ mod tests {
             used,
             is_computation,
             is_contended: true,
+            ..Sample::default()
         }
     }
 

@@ -233,6 +233,7 @@ impl<F: Future> Future for Metered<F> {
         }
         let sample = Sample {
             used,
+            overhead: elapsed.overhead * u32::from(!is_turn),
             is_computation: !(this.serves_requests || is_server) || unbroken > COMPUTATION_MIN,
             is_contended: unbroken > CONTENDED_MIN,
         };

@@ -75,6 +75,11 @@ impl Namespace {
         self.has_neighbours.load(Relaxed)
     }
 
+    /// Whether another namespace has containers. Each has one reference, and so has [`Namespaces`].
+    fn shares_node(&self) -> bool {
+        Arc::strong_count(&self.contention) > 2
+    }
+
     /// Records a slice of a container whose own class is `own`, and returns the class that applies to it.
     pub(super) fn record(&self, now: Instant, own: Class, mut sample: Sample) -> Class {
         let id = std::ptr::from_ref(self).addr() as u64;
@@ -82,9 +87,14 @@ impl Namespace {
         if self.has_neighbours() != sample.is_contended {
             self.has_neighbours.store(sample.is_contended, Relaxed);
         }
+        // A namespace with rare requests must find a flood in rounds already. That costs little, unlike a move to other threads.
+        if !sample.is_contended && self.shares_node() {
+            (sample.is_contended, sample.is_computation) = (true, false);
+        }
         let is_light = self.light.class() == Class::Light;
         if is_light {
             sample.used /= LIGHT_FACTOR;
+            sample.overhead /= LIGHT_FACTOR;
         }
         match own == Class::Light && (sample.is_contended || !is_light) {
             true => self.light.record(now, sample),
@@ -124,6 +134,7 @@ mod tests {
             used: Duration::from_millis(1),
             is_computation: true,
             is_contended: true,
+            ..Sample::default()
         };
         let mut last = None;
         for _ in 0..30 {
@@ -139,5 +150,27 @@ mod tests {
         assert_eq!(last, Some((Class::Computing, 100)));
         let (one, seen) = &greedy[0];
         assert_eq!(one.count_active(now + Duration::from_secs(2), seen), 1);
+    }
+
+    #[test]
+    fn a_namespace_that_fills_a_starved_thread_is_busy_while_another_exists() {
+        let mut now = Instant::now();
+        let all = Namespaces::new(now);
+        let [greedy, idle] = ["greedy", "idle"].map(|name| all.of(&Tenant::namespace(name), now));
+        let mut flood = |overhead| {
+            let sample = Sample {
+                used: Duration::from_micros(50),
+                overhead: Duration::from_micros(overhead),
+                ..Sample::default()
+            };
+            for _ in 0..5000 {
+                now += Duration::from_millis(1);
+                greedy.record(now, Class::Light, sample);
+            }
+            greedy.light.class()
+        };
+        assert_eq!([flood(0), flood(950)], [Class::Light, Class::Busy]);
+        drop(idle);
+        assert_eq!(flood(950), Class::Light);
     }
 }

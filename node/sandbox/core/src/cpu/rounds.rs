@@ -166,6 +166,9 @@ impl Rounds {
         let mut balances: Vec<_> = current.collect();
         let is_refilled = refill(&mut balances, self.round);
         let (mut released, mut has_waiting) = (Vec::new(), false);
+        // Each container in credit may run one request, which for many would be far more than a round. The others keep their credit,
+        // so no round begins before they have run.
+        let mut room = self.round.saturating_mul(2);
         for (state, balance) in states.iter_mut().zip(balances) {
             state.balance = Balance {
                 is_active: false,
@@ -175,9 +178,10 @@ impl Rounds {
                 state.granted = balance.left.max(0);
                 state.low_mark = Some(balance.left / 2);
             }
-            if balance.left > 0 {
+            if balance.left > 0 && room > 0 {
                 let fit = usize::try_from(balance.left / state.slice.max(1)).unwrap_or(0) + 1;
                 let count = fit.min(state.waiting.len());
+                room -= state.slice.saturating_mul(count as i64).min(room);
                 released.extend(state.waiting.drain(..count));
             }
             has_waiting |= !state.waiting.is_empty();
@@ -304,6 +308,28 @@ mod tests {
             let (_, longest) = flood(&[load]).await;
             assert!(longest <= 1200, "{load:?}: {longest} µs");
         }
+    }
+
+    #[test]
+    fn a_pass_releases_bounded_work_of_many_containers_and_none_twice_in_a_round() {
+        let (rounds, slice) = (Rounds::new(1), Duration::from_micros(100));
+        let quotas = Vec::from_iter((0..100).map(|_| Quota::new(Arc::new(Share::new(None)))));
+        for quota in &quotas {
+            rounds.charge(quota, slice);
+            assert!((0..2).all(|_| rounds.enter(quota, Work::New).is_some()));
+        }
+        let mut unserved = quotas.clone();
+        for _ in 0..30 {
+            rounds.end_pass();
+            let released = unserved.extract_if(.., |quota| quota.waiting() < 2);
+            assert!(
+                released
+                    .inspect(|quota| rounds.charge(quota, slice))
+                    .count()
+                    <= 10
+            );
+        }
+        assert!(quotas.iter().all(|quota| quota.waiting() == 1));
     }
 
     #[tokio::test]

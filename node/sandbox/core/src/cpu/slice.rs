@@ -10,12 +10,16 @@ const SLICE_MIN: Duration = Duration::from_micros(300);
 const SHORT: Duration = Duration::from_micros(100);
 /// The greatest age of the reading from which a slice is measured. It bounds the excess charge for a slice that the kernel preempts.
 const READING_AGE_MAX: Duration = Duration::from_micros(200);
+/// Bounds [`Elapsed::overhead`], because a stall of the thread is not the doing of the guest that runs next.
+const OVERHEAD_MAX: Duration = Duration::from_millis(5);
 
 thread_local! {
     /// The last reading of this thread's CPU clock, and its time.
     static READING: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
     /// The start of the slice in progress.
     static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// The end of the last slice, unless the thread has run out of work since.
+    static ENDED: Cell<Option<Instant>> = const { Cell::new(None) };
     static INTERRUPTED: Cell<bool> = const { Cell::new(false) };
     static INPUTS: Cell<u32> = const { Cell::new(0) };
 }
@@ -33,6 +37,8 @@ pub(super) struct Elapsed {
     pub(super) wall: Duration,
     /// Never less than the CPU time that was used.
     pub(super) cpu: Duration,
+    /// The thread's other time since its previous slice, if it had work throughout: connections, and waits for a CPU.
+    pub(super) overhead: Duration,
     /// Reads from sockets that returned data.
     pub(super) inputs: u32,
 }
@@ -59,7 +65,9 @@ impl Slice {
             true => wall,
             false => wall.min(read_cpu_clock(end).saturating_sub(self.cpu_before)),
         };
+        let since = ENDED.replace(Some(end)).unwrap_or(end);
         Elapsed {
+            overhead: OVERHEAD_MAX.min((end - since).saturating_sub(cpu)),
             end,
             wall,
             cpu,
@@ -78,6 +86,11 @@ fn read_cpu_clock(now: Instant) -> Duration {
     let cpu = thread_cpu_time();
     READING.set(Some((now, cpu)));
     cpu
+}
+
+/// Records that this thread has run out of work.
+pub(super) fn record_idleness() {
+    ENDED.set(None);
 }
 
 /// Whether this thread is running a guest or one of its host calls.
@@ -133,5 +146,15 @@ mod tests {
         assert!(expire() && was_interrupted());
         drop(slice);
         assert!(!is_running());
+    }
+
+    #[test]
+    fn the_time_between_slices_is_overhead_unless_the_thread_was_idle() {
+        let overhead = || Slice::begin(Instant::now()).end().overhead;
+        overhead();
+        std::thread::sleep(OVERHEAD_MAX * 2);
+        assert_eq!(overhead(), OVERHEAD_MAX);
+        record_idleness();
+        assert_eq!(overhead(), Duration::ZERO);
     }
 }

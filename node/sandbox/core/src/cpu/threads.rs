@@ -1,11 +1,11 @@
 //! The threads that run guests: the request threads, which also serve applications' connections, and a set of lower priority.
 
-use super::batch;
 use super::class::Contention;
 use super::namespace::Namespaces;
 use super::rounds::Rounds;
 use super::scheduler::FairScheduler;
 use super::ticker::RunningGuests;
+use super::{batch, slice};
 use crate::error::SandboxError;
 use euston_shares::Pool;
 use std::cell::Cell;
@@ -79,7 +79,10 @@ impl Threads {
                 .global_queue_interval(GLOBAL_QUEUE_INTERVAL)
                 .thread_name(name)
                 .on_thread_start(on_start)
-                .on_thread_park(batch::end)
+                .on_thread_park(|| {
+                    batch::end();
+                    slice::record_idleness();
+                })
                 .enable_all()
                 .build()
                 .map_err(|source| SandboxError::Threads { source })
