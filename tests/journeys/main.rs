@@ -6,6 +6,7 @@
 
 mod audit;
 mod backup;
+mod buckets;
 mod commands;
 mod database;
 mod deploy;

@@ -20,6 +20,7 @@ use crate::logs::writer::LogDisk;
 use crate::manager::Manager;
 use crate::metrics::machine::Machine;
 use crate::metrics::{Counters, NodeMetrics};
+use crate::network::bucket_link;
 use crate::network::sync::services::NodeSync;
 use crate::network::sync::{self, NetworkSync};
 use crate::network::transport::Transport;
@@ -429,15 +430,22 @@ fn worker_context(
         events.clone(),
         node.shutdown.clone(),
     ));
+    let runtime = ContainerRuntime::new(
+        sandboxes.clone(),
+        net.clone(),
+        client(),
+        databases.clone(),
+        event_links,
+    );
+    if let Some(to) = config.heartbeat.clone() {
+        let ca_pem = config.ca_pem.clone();
+        runtime.use_bucket_links(Box::new(move |number| {
+            Box::pin(bucket_link::dial(to.clone(), ca_pem.clone(), number))
+        }));
+    }
     let launcher = Launcher {
         config: config.clone(),
-        runtime: ContainerRuntime::new(
-            sandboxes.clone(),
-            net.clone(),
-            client(),
-            databases.clone(),
-            event_links,
-        ),
+        runtime,
         capabilities: Arc::default(),
         images: node.images.clone(),
         configs,

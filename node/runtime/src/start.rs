@@ -8,7 +8,7 @@ use crate::config::{ContainerConfig, Process, Resources, Role};
 use crate::deliveries::EventPaths;
 use crate::error::StartError;
 use crate::first_calls::Recorder;
-use crate::host::bucket_client::Calls;
+use crate::host::bucket_client::{Calls, Dial};
 use crate::host::hints::Hints;
 use crate::host::messaging;
 use crate::host::outbound::Outbound;
@@ -71,6 +71,12 @@ impl ContainerRuntime {
             messaging: messaging::Client::new(links),
             queued_messages: Pool::new(triggers::messaging::NODE_QUEUE_BYTES_MAX),
         }
+    }
+
+    /// Lets reads of buckets use links to the servers.
+    #[doc(hidden)]
+    pub fn use_bucket_links(&self, dial: Dial) {
+        self.key_value.use_links(dial);
     }
 
     /// Starts an application. A command runs immediately; other components run when a trigger fires.

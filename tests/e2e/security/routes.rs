@@ -205,6 +205,7 @@ const MORE: &[(&str, &str, Open)] = &[
     ("PUT", "/euston/v1/code/HEX/HEX", Administrator),
     // Each call in the body is authorized separately.
     ("POST", "/euston/v1/keyvalue", Node),
+    ("GET", "/euston/v1/keyvalue", Node),
     ("GET", "/euston/v1/logs/default/Pod/victim", Administrator),
     (
         "DELETE",

@@ -39,9 +39,9 @@ const LABELS: RequestLabels = RequestLabels {
 const MESSAGE_BYTES_MAX: usize = 8 << 10;
 
 impl Api {
-    /// The node, if the request is a node's batch.
+    /// The node, if the request is a node's batch or opens its link.
     pub(super) async fn batch_sender(&self, parts: &Parts) -> Option<Arc<User>> {
-        if parts.method != Method::POST || parts.uri.path() != BATCH_PATH {
+        if !matches!(parts.method, Method::POST | Method::GET) || parts.uri.path() != BATCH_PATH {
             return None;
         }
         let user = self.access.authenticate(parts).await.ok()?;

@@ -5,6 +5,7 @@
 //! serve, call    authorization, concurrency limits and dispatch of resource requests
 //! verbs          list, watch, create, update, patch, apply, delete
 //! subresources   scale, binding, eviction, log, exec, proxy, token, bucket data
+//! bucket_link    a node's link for batches
 //! bucket_batch   a node's batches of bucket calls
 //! config_changes the names of a node's changed ConfigMaps and Secrets
 //! routes         the routes of other crates, behind the same filters
@@ -17,6 +18,7 @@
 mod aggregated;
 mod audited;
 mod bucket_batch;
+mod bucket_link;
 mod call;
 mod codec;
 mod config_changes;
@@ -161,6 +163,9 @@ impl Api {
             async move {
                 let (parts, body) = request.into_parts();
                 let response = match api.batch_sender(&parts).await {
+                    Some(node) if parts.method == http::Method::GET => {
+                        api.accept_link(&node, parts)
+                    }
                     Some(node) => api.serve_batch(&node, &parts, body).await,
                     None => api.answer(parts, body).await,
                 };

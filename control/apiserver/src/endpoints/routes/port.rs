@@ -87,6 +87,7 @@ impl Routes {
                 euston_api::keyvalue::BATCH_PATH,
                 "bucket.batch",
             ),
+            (Method::GET, euston_api::keyvalue::BATCH_PATH, "bucket.link"),
             (
                 Method::GET,
                 euston_api::config_changes::PATH,

@@ -4,11 +4,11 @@
 //! answered as a whole, so only calls that wait for the same event on the server share a lane.
 //!
 //! A lane's task runs on its callers' runtime, and lets their runnable tasks go first. Batches thus
-//! grow with the load, an idle node adds no delay, and a batch changes threads once in each direction.
+//! grow with the load, an idle node adds no delay, and a posted batch changes threads once in each direction.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use euston_api::keyvalue::{BATCH_CALLS_MAX, Batch, BatchCall, CALL_BYTES_MAX};
@@ -18,6 +18,7 @@ use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::links::Links;
 use super::request::{self, BatchedResult, Failure};
 
 /// Larger calls get a request of their own, so that a full batch is about as large as the largest call.
@@ -42,6 +43,7 @@ pub(super) struct Batcher {
     client: kube::Client,
     /// The runtime of the client's connection.
     runtime: Handle,
+    pub(super) links: OnceLock<Arc<Links>>,
     state: Mutex<State>,
 }
 
@@ -63,6 +65,7 @@ impl Batcher {
         Arc::new(Self {
             client,
             runtime: Handle::current(),
+            links: OnceLock::new(),
             state: Mutex::default(),
         })
     }
@@ -117,7 +120,8 @@ impl Batcher {
             let Some((calls, callers)) = self.next_batch(&lane) else {
                 return;
             };
-            let mut exchange = Box::pin(self.clone().exchange(Batch { calls }, callers));
+            let reads = lane.writes_to.is_none();
+            let mut exchange = Box::pin(self.clone().exchange(Batch { calls }, reads, callers));
             let result = tokio::time::timeout(DELAY_MAX, &mut exchange).await;
             if result.is_err() {
                 tokio::spawn(exchange);
@@ -152,11 +156,23 @@ impl Batcher {
         Some(queue.drain(..count).unzip())
     }
 
-    async fn exchange(self: Arc<Self>, batch: Batch, callers: Vec<Caller>) {
-        let batcher = self.clone();
-        let request = async move { request::send_batch(&batcher.client, batch).await };
-        let response = self.runtime.spawn(request).await;
-        let results = match response.unwrap_or_else(|_| Err(stopping())) {
+    async fn transmit(
+        self: Arc<Self>,
+        batch: Batch,
+        reads: bool,
+    ) -> Result<Vec<BatchedResult>, Failure> {
+        if let Some(links) = self.links.get().filter(|_| reads)
+            && let Some(results) = links.read(&batch).await
+        {
+            return Ok(results);
+        }
+        let runtime = self.runtime.clone();
+        let response = runtime.spawn(async move { request::send_batch(&self.client, batch).await });
+        response.await.unwrap_or_else(|_| Err(stopping()))
+    }
+
+    async fn exchange(self: Arc<Self>, batch: Batch, reads: bool, callers: Vec<Caller>) {
+        let results = match self.clone().transmit(batch, reads).await {
             Ok(results) => results,
             Err(Failure::Rejected(why)) => {
                 tracing::debug!(why, "the API server rejected a batch of bucket calls");

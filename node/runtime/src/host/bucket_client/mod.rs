@@ -1,11 +1,12 @@
 //! The node's client for the API server's buckets.
 //!
 //! Calls are small protobuf messages on the node's existing connection, and concurrent ones share a
-//! request ([`batcher`]). A failed read is retried, on another server if there is one. A write is
+//! request ([`batcher`]). Reads prefer [`links`]. A failed read is retried, on another server if there is one. A write is
 //! retried only if it certainly did not start, because it could otherwise be applied
 //! twice.
 
 mod batcher;
+mod links;
 mod request;
 #[cfg(test)]
 mod tests;
@@ -13,12 +14,14 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use euston_api::keyvalue::{BatchCall, Call, CallResponse, Verb};
+use euston_api::keyvalue::{Batch, BatchCall, Call, CallResponse, Verb};
 use euston_shares::{Permit, Pool, Tenant};
 use prost::Message;
 use tokio::time::{Instant, timeout_at};
 
 use batcher::Batcher;
+pub(crate) use links::Dial;
+use links::Links;
 use request::{CALL_TIMEOUT, Failure};
 
 /// Concurrent calls of all guests of a node, of which one bucket gets 64; further ones wait. Each may need a stream.
@@ -54,6 +57,11 @@ impl Calls {
             client,
             slots: Pool::new(CALLS_MAX),
         })
+    }
+
+    /// Lets reads use links from now on. Only the first call has an effect.
+    pub(crate) fn use_links(&self, dial: Dial) {
+        self.batcher.links.get_or_init(|| Links::new(dial));
     }
 
     /// Runs an operation on a bucket, within [`CALL_TIMEOUT`] including retries.
@@ -110,6 +118,18 @@ impl Calls {
         reads: bool,
         slot: &Arc<Permit>,
     ) -> Result<CallResponse, Failure> {
+        // The node's only call has no other to share a batch with, so its own task sends it.
+        if reads
+            && self.slots.free() == CALLS_MAX - 1
+            && let Some(links) = self.batcher.links.get()
+        {
+            let calls = vec![call.clone()];
+            if let Some(mut results) = links.read(&Batch { calls }).await
+                && let Some(Some(result)) = results.pop()
+            {
+                return result;
+            }
+        }
         match self.batcher.send(call, reads, slot).await {
             Some(result) => result,
             // Boxed: it is rare, and much larger than the rest of this future.

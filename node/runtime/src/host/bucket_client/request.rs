@@ -19,7 +19,7 @@ use serde::Deserialize;
 /// The timeout of a call, including retries. It is longer than the server's.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(25);
 /// The largest response: the server's limit plus overhead.
-const RESPONSE_BYTES_MAX: usize = 4 << 20;
+pub(super) const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// How an attempt failed.
 #[derive(Clone)]
@@ -98,7 +98,12 @@ pub(super) async fn send_batch(
     if media_type.is_none_or(|media_type| media_type != BATCH_MEDIA_TYPE) {
         return Err(Failure::of_response(&response));
     }
-    let response = BatchResponse::decode(response.into_body());
+    results(&batch, response.into_body())
+}
+
+/// Decodes the response to a batch.
+pub(super) fn results(batch: &Batch, response: Bytes) -> Result<Vec<BatchedResult>, Failure> {
+    let response = BatchResponse::decode(response);
     let results = response.map_err(Failure::invalid_response)?.results;
     if results.len() != batch.calls.len() {
         let why = format!("{} results for {} calls", results.len(), batch.calls.len());

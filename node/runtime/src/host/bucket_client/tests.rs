@@ -5,6 +5,7 @@ use euston_api::keyvalue::{
     BATCH_MEDIA_TYPE, BATCH_PATH, Batch, BatchResponse, CallFailure, CallOutcome, CallResult, Get,
     MEDIA_TYPE, Pair, Set, path,
 };
+use euston_link::Lockstep;
 use futures::FutureExt;
 use http::{Request, Response};
 use http_body_util::BodyExt;
@@ -14,6 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::batcher::{BATCHED_BYTES_MAX, DELAY_MAX, SUSPENSION};
+use super::links::{AGE_MAX, DIAL_INTERVAL, PATIENCE};
 use super::*;
 
 type Guest = JoinHandle<Result<CallResponse, CallError>>;
@@ -76,6 +78,25 @@ impl Fixture {
         let request = self.next().await;
         assert_eq!(request.path, path("a", bucket));
         request
+    }
+
+    /// Returns the servers' ends of the links that the node opens, with the servers' numbers.
+    fn offer_links(&self) -> mpsc::Receiver<(Lockstep, usize)> {
+        let (sender, links) = mpsc::channel(10);
+        self.calls.use_links(Box::new(move |server| {
+            let (near, far) = tokio::io::duplex(4096);
+            let accepted = sender.try_send((Lockstep::new(far), server)).ok();
+            let link = accepted.map(|()| Lockstep::new(near));
+            sleep(DELAY_MAX / 2).map(|()| Ok(link)).boxed()
+        }));
+        links
+    }
+
+    async fn assert_posted(&mut self, guest: Guest) {
+        self.batch(&["b"]).await.results(200, &[ok(1)]);
+        assert_eq!(number(guest).await, 1);
+        // Until a new link is open.
+        sleep(DELAY_MAX).await;
     }
 
     async fn assert_no_request(&mut self) {
@@ -330,4 +351,73 @@ async fn a_bucket_with_unanswered_calls_leaves_slots_to_others() {
     let quiet = node.start("b", "y", set(1));
     node.batch(&["y"]).await.results(200, &[ok(1)]);
     assert_eq!(number(quiet).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_use_a_link_until_it_is_old_and_writes_never_do() {
+    let mut node = Fixture::new();
+    let mut links = node.offer_links();
+    node.assert_posted(node.get("b")).await;
+    let (mut link, _) = links.try_recv().unwrap();
+    for expect in [2, 3] {
+        node.assert_posted(node.set("b")).await;
+        let guest = node.get("b");
+        let frame = timeout(PATIENCE, link.receive(4096))
+            .await
+            .unwrap()
+            .unwrap();
+        assert_eq!(Batch::decode(frame).unwrap().calls.len(), 1);
+        let results = vec![CallResult {
+            outcome: ok(expect),
+        }];
+        link.send(&BatchResponse { results }.encode_to_vec())
+            .await
+            .unwrap();
+        assert_eq!(number(guest).await, expect);
+    }
+    sleep(AGE_MAX).await;
+    node.assert_posted(node.get("b")).await;
+    assert!(link.receive(4096).await.is_err() && links.try_recv().is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_on_a_failing_link_is_posted_and_the_next_server_gets_a_link() {
+    let mut node = Fixture::new();
+    let (mut links, mut servers) = (node.offer_links(), Vec::new());
+    for failure in ["closed", "garbled", "silent"] {
+        node.assert_posted(node.get("b")).await;
+        let (mut link, server) = links.try_recv().unwrap();
+        servers.push(server);
+        match failure {
+            "closed" => drop(link),
+            "garbled" => link.send(b"").await.unwrap(),
+            _ => {}
+        }
+        let began = Instant::now();
+        node.assert_posted(node.get("b")).await;
+        assert_eq!(began.elapsed() >= PATIENCE, failure == "silent");
+        assert!(links.is_empty());
+        sleep(DIAL_INTERVAL).await;
+    }
+    assert_eq!(servers, Vec::from_iter(servers[0]..servers[0] + 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_read_closes_its_link_so_that_no_other_gets_its_result() {
+    let mut node = Fixture::new();
+    let mut links = node.offer_links();
+    node.assert_posted(node.get("b")).await;
+    let ((mut link, _), guest) = (links.try_recv().unwrap(), node.get("b"));
+    timeout(PATIENCE, link.receive(4096))
+        .await
+        .unwrap()
+        .unwrap();
+    guest.abort();
+    assert!(
+        timeout(PATIENCE, link.receive(4096))
+            .await
+            .unwrap()
+            .is_err()
+    );
+    node.assert_posted(node.get("b")).await;
 }
