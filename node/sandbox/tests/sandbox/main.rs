@@ -26,5 +26,6 @@ mod process;
 mod proposals;
 mod resident;
 mod reuse;
+mod shared_modules;
 mod sockets;
 mod wasi03;

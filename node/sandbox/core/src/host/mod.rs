@@ -36,8 +36,8 @@ use euston_interfaces::{Provider, TABLE};
 use rare::RareBindings;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use wasmtime::Engine;
 use wasmtime::component::{Component, HasSelf, InstancePre, Linker};
+use wasmtime::{Engine, Module};
 
 /// Makes generated bindings call the sandbox's data directly.
 type HasGuest = HasSelf<Guest>;
@@ -112,8 +112,16 @@ impl Linkers {
     }
 
     /// Resolves a component's imports. The linker is copied only for a component that needs definitions of its own.
-    pub(crate) fn resolve(&self, component: &Component) -> wasmtime::Result<InstancePre<Guest>> {
+    pub(crate) fn resolve(
+        &self,
+        component: &Component,
+        modules: &[(&str, Module)],
+    ) -> wasmtime::Result<InstancePre<Guest>> {
         let mut linker = Cow::Borrowed(&self.component);
+        for (name, module) in modules {
+            module.initialize_copy_on_write_image()?;
+            linker.to_mut().root().module(name, module)?;
+        }
         unavailable::link(&mut linker, component)?;
         keyvalue::link_spin_batch(&mut linker, component)?;
         linker.instantiate_pre(component)

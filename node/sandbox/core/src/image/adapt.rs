@@ -1,5 +1,8 @@
 //! Rewrites a binary into the form that the linker takes.
 
+use super::encoding::{
+    CUSTOM_SECTION, EXPORT_SECTION, HEADER_BYTES, IMPORT_SECTION, write_length, write_name,
+};
 use super::inspect::{ImageInfo, ImageKind, inspect, malformed};
 use super::old_module;
 use crate::error::ImageError;
@@ -12,11 +15,6 @@ use wasi_preview1_component_adapter_provider::{
 };
 use wasmparser::{BinaryReader, ComponentExportSectionReader, ComponentImportSectionReader};
 
-/// The magic number and the version.
-pub(super) const HEADER_BYTES: usize = 8;
-pub(super) const CUSTOM_SECTION: u8 = 0;
-pub(super) const IMPORT_SECTION: u8 = 10;
-pub(super) const EXPORT_SECTION: u8 = 11;
 const OLD_BINDINGS_FORMAT: u8 = 3;
 
 /// Visits the sections of the outermost module or component.
@@ -190,18 +188,4 @@ pub(super) fn rename(
         Ok(())
     })?;
     Ok(if changed { sections.into() } else { component })
-}
-
-pub(super) fn write_name(into: &mut Vec<u8>, name: &str) {
-    write_length(into, name.len());
-    into.extend_from_slice(name.as_bytes());
-}
-
-/// Writes unsigned LEB128.
-pub(super) fn write_length(into: &mut Vec<u8>, mut length: usize) {
-    while length >= 0x80 {
-        into.push(length as u8 | 0x80);
-        length >>= 7;
-    }
-    into.push(length as u8);
 }

@@ -59,7 +59,7 @@ impl Baseline {
         let code = cache.keep(&self.engine, &digest, &mut code, component, in_use)?;
         // The file stays mapped.
         cache.forget(&digest);
-        let image = Image::link(&self.linkers, code, info, digest)?;
+        let image = Image::link(&self.linkers, (code, None), info, digest)?;
         Ok(Image {
             tier: Tier::Baseline,
             ..image

@@ -1,7 +1,8 @@
 //! Admission of a binary: whether the host provides its imports and can call its exports. Needs no engine.
 
 use super::Image;
-use super::adapt::{self, EXPORT_SECTION, IMPORT_SECTION, each_section};
+use super::adapt::{self, each_section};
+use super::encoding::{EXPORT_SECTION, IMPORT_SECTION};
 use super::inspect::{ImageInfo, ImageKind};
 use crate::error::ImageError;
 use crate::host::wasip1;

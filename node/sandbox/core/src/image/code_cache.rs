@@ -33,6 +33,15 @@ pub(crate) enum Code {
     Module(Module),
 }
 
+impl Code {
+    pub(crate) fn into_module(self) -> Option<Module> {
+        match self {
+            Self::Module(module) => Some(module),
+            Self::Component(_) => None,
+        }
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct CodeCache {
     dir: PathBuf,

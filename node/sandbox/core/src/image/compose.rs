@@ -1,6 +1,7 @@
 //! Composes a Spin component with its dependencies and its HTTP middleware.
 
-use super::adapt::{self, IMPORT_SECTION, tooling};
+use super::adapt::{self, tooling};
+use super::encoding::IMPORT_SECTION;
 use super::inspect::{ImageInfo, ImageKind};
 use crate::error::ImageError;
 use bytes::Bytes;

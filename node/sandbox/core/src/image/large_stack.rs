@@ -7,6 +7,7 @@
 use super::code_cache::CodeCache;
 use super::handlers::Handlers;
 use super::inspect::ImageInfo;
+use super::modules::Imports;
 use super::{COMMAND, Entries, Image, exports_p3};
 use crate::engine;
 use crate::error::{ImageError, SandboxError};
@@ -35,6 +36,7 @@ impl LargeStack {
     pub(crate) fn image(
         &self,
         cache: &CodeCache,
+        (key, imports): (blake3::Hash, Option<Imports>),
         info: ImageInfo,
         digest: blake3::Hash,
     ) -> Result<Image, ImageError> {
@@ -42,11 +44,11 @@ impl LargeStack {
         let link = || Linkers::new(&self.engine, self.rare).map_err(|error| error.to_string());
         let linkers = self.linkers.get_or_init(link).as_ref();
         let linkers = linkers.map_err(|reason| failed(reason.clone()))?;
-        let code = cache.load(&self.engine, &digest, true).map_err(failed)?;
+        let code = cache.load(&self.engine, &key, true).map_err(failed)?;
         let code = code.ok_or_else(|| failed("its code was removed from the cache".to_owned()))?;
         Ok(Image {
             has_large_stack: true,
-            ..Image::link(linkers, code, info, digest)?
+            ..Image::link(linkers, (code, imports), info, digest)?
         })
     }
 }

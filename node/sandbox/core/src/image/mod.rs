@@ -8,12 +8,15 @@ pub(crate) mod compile;
 pub(crate) mod compiler;
 pub(crate) mod compose;
 pub(crate) mod cost;
+mod encoding;
 pub(crate) mod failure_cache;
 pub(crate) mod handlers;
 pub(crate) mod inspect;
 pub(crate) mod large_stack;
+pub(crate) mod modules;
 mod old_module;
 pub(crate) mod shared;
+pub(crate) mod split;
 
 use crate::error::{ImageError, wasmtime_chain};
 use crate::host::Linkers;
@@ -25,6 +28,8 @@ use crate::limits::MEMORIES_MAX;
 use crate::state::{Guest, ModuleGuest};
 use euston_interfaces::{Export, WASI_P3_CANDIDATE};
 use handlers::Handlers;
+use modules::Imports;
+use split::Memories;
 use std::fmt;
 use std::sync::OnceLock;
 use wasmtime::{Engine, InstancePre, component};
@@ -97,12 +102,14 @@ pub struct Image {
     /// See [`large_stack`].
     pub(crate) has_large_stack: bool,
     code: Linked,
+    /// Keeps them available to other images.
+    _imports: Option<Imports>,
     tier: Tier,
     /// Replaces `code` for new sandboxes, if that is from the baseline compiler.
-    optimized: OnceLock<Box<Linked>>,
+    optimized: OnceLock<Box<Self>>,
 }
 
-euston_auto_traits::send_and_sync!(Image: info, digest, entries, memories, initial_bytes, has_large_stack, code, tier, optimized);
+euston_auto_traits::send_and_sync!(Image: info, digest, entries, memories, initial_bytes, has_large_stack, code, _imports, tier, optimized);
 
 pub(crate) enum Linked {
     Component {
@@ -178,6 +185,7 @@ impl Image {
                 command: None,
                 handlers: Handlers::default(),
             },
+            _imports: None,
             tier: Tier::Optimized,
             optimized: OnceLock::new(),
         }
@@ -210,7 +218,7 @@ impl Image {
 
     pub(crate) fn link(
         linkers: &Linkers,
-        code: Code,
+        (code, imports): (Code, Option<Imports>),
         info: ImageInfo,
         digest: blake3::Hash,
     ) -> Result<Self, ImageError> {
@@ -226,9 +234,15 @@ impl Image {
                 component
                     .initialize_copy_on_write_image()
                     .map_err(compile)?;
-                // Unknown only where a component takes modules from outside, which ours cannot.
+                // Unknown only for a component that imports modules.
                 let required = component.resources_required();
-                let pre = linkers.resolve(&component).map_err(incompatible)?;
+                let modules = match &imports {
+                    Some(imports) => imports.of_engine(component.engine())?,
+                    None => Vec::new(),
+                };
+                let pre = linkers
+                    .resolve(&component, &modules)
+                    .map_err(incompatible)?;
                 let handlers = Handlers::link(&info, &pre).map_err(incompatible)?;
                 let http = (entries.http && !info.is_resident())
                     .then(|| Http::link(&info, pre.clone()))
@@ -257,10 +271,14 @@ impl Image {
                 (Linked::Module(pre), Some(module.resources_required()))
             }
         };
-        let memories = required
-            .as_ref()
-            .map_or(1, |required| required.num_memories);
-        let pages = required.and_then(|required| required.max_initial_memory_size);
+        let counted = required.map(|required| Memories {
+            count: required.num_memories,
+            pages: required.max_initial_memory_size.unwrap_or(0),
+        });
+        let Memories {
+            count: memories,
+            pages,
+        } = (counted.or(imports.as_ref().map(|all| all.memories))).unwrap_or_default();
         if memories as usize > MEMORIES_MAX {
             return Err(ImageError::TooLarge {
                 reason: format!("it has {memories} memories, at most {MEMORIES_MAX} are allowed"),
@@ -271,9 +289,10 @@ impl Image {
             digest,
             entries,
             memories: memories.max(1),
-            initial_bytes: pages.unwrap_or(0).min(u32::MAX.into()) * PAGE_BYTES,
+            initial_bytes: pages.min(u32::MAX.into()) * PAGE_BYTES,
             has_large_stack: false,
             code,
+            _imports: imports,
             tier: Tier::Optimized,
             optimized: OnceLock::new(),
         })
@@ -281,12 +300,12 @@ impl Image {
 
     /// The code for a new sandbox. Its store must use the engine of that code.
     pub(crate) fn code(&self) -> &Linked {
-        self.optimized.get().map_or(&self.code, |code| code)
+        self.optimized.get().map_or(&self.code, |image| &image.code)
     }
 
     /// Gives new sandboxes the code of `optimized`, an image of the same binary.
     pub(crate) fn switch_to(&self, optimized: Self) {
-        let _ = self.optimized.set(Box::new(optimized.code));
+        let _ = self.optimized.set(Box::new(optimized));
     }
 
     /// Whether new sandboxes get optimised code. See [`Runtime::for_development`](crate::Runtime::for_development).

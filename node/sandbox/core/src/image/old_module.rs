@@ -1,6 +1,7 @@
 //! Rewrites core modules of older conventions into those of today's toolchains.
 
-use super::adapt::{CUSTOM_SECTION, HEADER_BYTES, each_section, write_length, write_name};
+use super::adapt::each_section;
+use super::encoding::{CUSTOM_SECTION, HEADER_BYTES, write_length, write_name, write_section};
 use super::inspect::{ImageInfo, malformed};
 use crate::error::ImageError;
 use crate::host::spin1 as bindings;
@@ -102,12 +103,6 @@ fn rewrite(
         Ok(())
     })?;
     Ok(module)
-}
-
-fn write_section(module: &mut Vec<u8>, id: u8, content: &[u8]) {
-    module.push(id);
-    write_length(module, content.len());
-    module.extend_from_slice(content);
 }
 
 fn rest(mut section: BinaryReader<'_>) -> wasmparser::Result<Vec<u8>> {

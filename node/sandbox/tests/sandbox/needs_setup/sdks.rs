@@ -7,6 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 #[tokio::test]
+async fn the_code_of_a_python_guest_lacks_its_interpreter() {
+    let Some(image) = example("greet-python").await else {
+        return;
+    };
+    // With the interpreter, the code would be much larger than the binary.
+    let own = runtime().code_bytes(&image.digest());
+    assert!((1..image.info().size_bytes).contains(&own), "{own}");
+}
+
+#[tokio::test]
 async fn spin_guests_get_variables_stores_and_errors_of_their_own_types() {
     let common = [
         ("/variable?flavour", r#"Ok("oat")"#),
