@@ -87,7 +87,9 @@ pub(super) async fn measure(
 }
 
 /// With those of their nodes.
-fn ids<'a>(processes: impl IntoIterator<Item = &'a Process>) -> anyhow::Result<Vec<u32>> {
+pub(super) fn ids<'a>(
+    processes: impl IntoIterator<Item = &'a Process>,
+) -> anyhow::Result<Vec<u32>> {
     let mut all = Vec::new();
     for process in processes {
         all.push(process.id()?);

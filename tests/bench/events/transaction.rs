@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use super::broker::{BROKER_URL, Broker, CORE};
 use super::producer::{HttpProducer, connect, flood};
+use super::rate::ids;
 use crate::cluster::{self, Setting};
 use crate::rows::{Figure, Rows};
 use crate::servers::{Agent, until};
@@ -38,6 +39,11 @@ pub(super) async fn measure(
         .await?;
     broker.subscribe([("bench".into(), "sink".into())]).await?;
     let address = Box::pin(deploy(at, broker)).await?;
+    let pids = ids(broker
+        .servers
+        .processes
+        .iter()
+        .chain(&broker.servers.agents))?;
     for count in PRODUCERS {
         let mut loads = METHODS.map(|_| Vec::new());
         for side in (0..rounds).flat_map(|_| 0..METHODS.len()) {
@@ -49,7 +55,7 @@ pub(super) async fn measure(
                     "none",
                 ));
             }
-            let load = flood(&mut producers, seconds, &delivered, &[]).await?.load;
+            let round = flood(&mut producers, seconds, &delivered, &pids).await?;
             until("the deliveries to end", async || {
                 let last = delivered.load(Ordering::Relaxed);
                 sleep(Duration::from_secs(1)).await;
@@ -57,20 +63,30 @@ pub(super) async fn measure(
             })
             .await?;
             ensure!(
-                delivered.load(Ordering::Relaxed) - before >= load.requests,
+                delivered.load(Ordering::Relaxed) - before >= round.load.requests,
                 "events are missing"
             );
-            loads[side].push(load);
+            loads[side].push(round);
         }
         let mut baseline = None;
         for ((name, _), mut loads) in METHODS.into_iter().zip(loads) {
-            loads.sort_by(|a, b| a.requests_per_second.total_cmp(&b.requests_per_second));
+            loads.sort_by(|a, b| {
+                a.load
+                    .requests_per_second
+                    .total_cmp(&b.load.requests_per_second)
+            });
             let median = loads
                 .into_iter()
                 .nth(rounds as usize / 2)
                 .context("no round has run")?;
-            let rate = median.requests_per_second;
-            rows.push(name, Figure::Load(median));
+            let rate = median.load.requests_per_second;
+            rows.push(name, Figure::Load(median.load));
+            for (value, unit) in [
+                (median.cpu_micros, "µs of the cluster's CPU time"),
+                (median.context_switches, "context switches"),
+            ] {
+                rows.push(name, Figure::Amount { value, unit });
+            }
             match baseline.take() {
                 None => baseline = Some(rate),
                 Some(baseline) => {

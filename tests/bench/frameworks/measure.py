@@ -115,11 +115,11 @@ class Counters:
         )
 
 
-def load(pid: int, port: int, path: str, seconds: int) -> dict[str, float]:
+def load(pid: int, port: int, path: str, seconds: int, connections: int = CONNECTIONS) -> dict[str, float]:
     """Figures of the server `pid`, by name."""
     before = Counters.of(pid)
     url = f"http://127.0.0.1:{port}{path}"
-    report = run(["wrk", "-t1", f"-c{CONNECTIONS}", f"-d{seconds}s", "--timeout=30s", url], Path.cwd())
+    report = run(["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "--timeout=30s", url], Path.cwd())
     after = Counters.of(pid)
     found = re.search(r"([1-9]\d*) requests in.*Requests/sec:\s+([\d.]+)", report, re.DOTALL)
     if not found or "Non-2xx" in report or "Socket errors" in report:

@@ -1,0 +1,71 @@
+#!/usr/bin/env python3
+"""Measures how soon a second application of a language is Ready, and the memory of many. See docs/internals/benchmarks.md."""
+
+import argparse
+import itertools
+import shutil
+import time
+from dataclasses import replace
+from pathlib import Path
+from urllib.request import urlopen
+
+from measure import memory_mib, run
+from run import PATH, PROJECTS, Cluster
+from servers import absolute, euston_server, scratch_directory
+
+# The source, the adapter, the entry, and the path of a request.
+APPLICATIONS = {
+    "django": ("process/django", "python", "app.py", "/"),
+    "flask": ("flask", "python", "app.py", "/"),
+    "express": ("process/express", "typescript", "app.js", "/"),
+    "hono": ("hono", "typescript", "app.mjs", PATH),
+    "koa": ("koa", "typescript", "app.js", "/"),
+}
+SETTLE_SECONDS = 10
+
+
+def build(euston: Path, name: str, directory: Path) -> Path:
+    source, adapter, entry, _ = APPLICATIONS[name]
+    project = directory / name
+    shutil.copytree(PROJECTS / source, project, dirs_exist_ok=True)
+    (project / "euston.toml").write_text(f"edition = 2\nname = '{name}'\nbuild = {{adapter = '{adapter}', entry = '{entry}'}}\n")
+    run([euston, "deploy", "--dry-run"], project)
+    return project
+
+
+def serve(cluster: Cluster, project: Path, number: int) -> float:
+    """Deploys a variant with its own digest, and so its own snapshot. Returns the seconds from before the push until it is Ready."""
+    program = project / ".euston/build/app.wasm"
+    original = program.rename(project / ".euston/original.wasm")
+    try:
+        # A custom section without a name.
+        program.write_bytes(original.read_bytes() + bytes([0, 5, 0]) + number.to_bytes(4, "little"))
+        began = time.monotonic()
+        port = replace(cluster, project=project).deploy("--no-build", f"--name={project.name}-{number}")
+        seconds = time.monotonic() - began
+    finally:
+        original.replace(program)
+    for _ in range(5):
+        with urlopen(f"http://127.0.0.1:{port}{APPLICATIONS[project.name][3]}", timeout=60) as response:
+            response.read()
+    return seconds
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("euston", type=absolute)
+    parser.add_argument("--applications", type=int, default=100)
+    parser.add_argument("--builds", type=absolute, help="a directory that keeps the builds for later runs")
+    options = parser.parse_args()
+    with scratch_directory() as scratch:
+        projects = [build(options.euston, name, options.builds or scratch) for name in APPLICATIONS]
+        with euston_server(options.euston, scratch) as cluster:
+            print(f"memory without applications: {memory_mib(cluster.pid):.0f} MiB")
+            for number, project in enumerate(itertools.islice(itertools.cycle(projects), options.applications)):
+                print(f"{project.name}-{number}: {serve(cluster, project, number):.2f} s", flush=True)
+            time.sleep(SETTLE_SECONDS)
+            print(f"memory with {options.applications}: {memory_mib(cluster.pid):.0f} MiB")
+
+
+if __name__ == "__main__":
+    main()

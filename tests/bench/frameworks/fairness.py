@@ -1,0 +1,94 @@
+#!/usr/bin/env python3
+"""Compares quiet applications with a separate process, beside a flood from another namespace. See docs/internals/benchmarks.md."""
+
+import argparse
+import http.client
+import random
+import re
+import resource
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+from statistics import quantiles
+
+from measure import run, until
+from run import Cluster
+from servers import GUESTS, absolute, euston_server, scratch_directory, wasmtime_server
+
+# The guest, its flags, and the path of a request.
+KINDS: dict[str, tuple[str, list[str], str]] = {
+    "handler": ("hello", [], "/"),
+    "resident": ("resident", [], "/count"),
+    "socket": ("echo-server", ["--port=3000"], "/"),
+}
+PAUSE_SECONDS_MAX = 0.03
+WARM_UP_SECONDS = 2
+
+
+def deploy(cluster: Cluster, kind: str, namespace: str, pods: int) -> tuple[int, str]:
+    guest, flags, path = KINDS[kind]
+    return cluster.deploy(str(GUESTS / f"{guest}.wasm"), f"--name={kind}", f"--namespace={namespace}", f"--replicas={pods}", *flags), path
+
+
+def kubectl(cluster: Cluster, *arguments: str) -> str:
+    return run(["kubectl", "--kubeconfig", cluster.kubeconfig, *arguments], cluster.project)
+
+
+def remove(cluster: Cluster, namespace: str) -> None:
+    kubectl(cluster, "delete", "deployments,services", "--all", "-n", namespace)
+    until("the pods have ended", lambda: not kubectl(cluster, "get", "pods", "-oname", "-n", namespace), 0.2)
+
+
+def flood(port: int, path: str, connections: int, seconds: int) -> float:
+    """The successful requests per second."""
+    report = run(["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "--timeout=30s", f"http://127.0.0.1:{port}{path}"], Path.cwd())
+    sent, refused = (sum(map(int, re.findall(pattern, report))) for pattern in (r"(\d+) requests in", r"3xx responses: (\d+)"))
+    return (sent - refused) / seconds
+
+
+def p99_ms(port: int, path: str, seconds: int) -> float:
+    time.sleep(WARM_UP_SECONDS)
+    end, samples = time.monotonic() + seconds, list[float]()
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+        while (sent := time.monotonic()) < end or len(samples) < 2:
+            connection.request("GET", path)
+            response = connection.getresponse()
+            body = response.read()
+            samples.append((time.monotonic() - sent) * 1000)
+            if response.status != 200:
+                raise RuntimeError(f"a quiet application returned {response.status} {body!r}")
+            time.sleep(random.uniform(0, PAUSE_SECONDS_MAX))
+    return quantiles(samples, n=100, method="inclusive")[98]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("wasmtime", type=absolute)
+    parser.add_argument("euston", type=absolute, nargs="+", help="the binaries to compare")
+    parser.add_argument("--floods", nargs="+", choices=KINDS, default=list(KINDS))
+    parser.add_argument("--pods", nargs="+", type=int, default=[1, 20, 100])
+    parser.add_argument("--connections", type=int, default=2000)
+    parser.add_argument("--seconds", type=int, default=10)
+    options = parser.parse_args()
+    _, descriptors = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
+    print(f"| Binary | Flood | Pods | Requests/s | p99, ms: process | {' | '.join(KINDS)} | Worst ratio |\n|{' --- |' * 9}")
+    with scratch_directory() as scratch, wasmtime_server(options.wasmtime, "hello", scratch) as (_, control), ThreadPoolExecutor(1 + len(KINDS)) as pool:
+        for euston in options.euston:
+            with euston_server(euston, scratch) as cluster:
+                kubectl(cluster, "create", "namespace", "flood")
+                quiet = [(control, "/"), *(deploy(cluster, kind, "default", 1) for kind in KINDS)]
+                for kind in options.floods:
+                    for pods in options.pods:
+                        target = deploy(cluster, kind, "flood", pods)
+                        probes = [pool.submit(p99_ms, *one, options.seconds) for one in quiet]
+                        rate = flood(*target, options.connections, WARM_UP_SECONDS + options.seconds)
+                        times = [probe.result() for probe in probes]
+                        cells = " | ".join(f"{value:.1f}" for value in [*times, max(times[1:]) / times[0]])
+                        print(f"| {euston.name} | {kind} | {pods} | {rate:,.0f} | {cells} |", flush=True)
+                    remove(cluster, "flood")
+
+
+if __name__ == "__main__":
+    main()
