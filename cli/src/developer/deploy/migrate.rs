@@ -27,6 +27,7 @@ pub(super) async fn run(
     let policy = Policy {
         edition,
         allowed: &[],
+        dir: None,
     };
     let mut databases = Vec::new();
     for (database, scripts) in wanted {

@@ -178,7 +178,17 @@ pub(in crate::developer::db) async fn run(
                     .iter()
                     .map(name_of)
                     .collect::<anyhow::Result<Vec<_>>>()?;
-                let reviewed = ledger.review(&folder, Policy { edition, allowed }).await?;
+                let dir = source.dir.as_deref();
+                let reviewed = ledger
+                    .review(
+                        &folder,
+                        Policy {
+                            edition,
+                            allowed,
+                            dir,
+                        },
+                    )
+                    .await?;
                 let applied = ledger.apply(reviewed, &mut warnings).await?;
                 (
                     json!({"applied": applied}),

@@ -1,5 +1,7 @@
 //! Decides whether the pending migrations may run.
 
+use std::path::Path;
+
 use euston_project::Edition;
 
 use super::folder::Migration;
@@ -14,6 +16,8 @@ pub(crate) struct Policy<'a> {
     pub(crate) edition: Edition,
     /// The names of the files whose findings are only warnings.
     pub(crate) allowed: &'a [String],
+    /// The user's `--dir`, which suggested commands repeat.
+    pub(crate) dir: Option<&'a Path>,
 }
 
 fn list(items: &[String], separator: &str) -> String {
@@ -44,6 +48,10 @@ pub(super) fn review(
 ) -> anyhow::Result<Vec<String>> {
     let (mut warnings, mut refusals, mut flags, mut squash) =
         (Vec::new(), Vec::new(), Vec::new(), String::new());
+    let target = match policy.dir.map(Path::to_string_lossy) {
+        Some(dir) => format!("{target} --dir '{}'", dir.replace('\'', r"'\''")),
+        None => target.to_owned(),
+    };
     let is_strict = policy.edition.has_strict_sql();
     for (file, quotes) in pending {
         let (path, is_allowed) = (file.path.display(), policy.allowed.contains(&file.name));
@@ -114,7 +122,21 @@ mod tests {
                 (Edition::Second, &words[..1], false),
             ] {
                 let allowed = &[allowed.to_owned()];
-                let result = review(&plan, &pending, Policy { edition, allowed }, "shop");
+                let dir = Some(Path::new("a b"));
+                let result = review(
+                    &plan,
+                    &pending,
+                    Policy {
+                        edition,
+                        allowed,
+                        dir,
+                    },
+                    "shop",
+                );
+                assert_eq!(
+                    format!("{result:?}").contains("apply shop --dir 'a b' --allow"),
+                    is_refused
+                );
                 assert_eq!(result.is_err(), is_refused, "{now} {edition:?}");
                 assert!(format!("{result:?}").contains(words), "{result:?}");
             }
