@@ -53,7 +53,7 @@ def reused(clusters: list[Cluster], wasmtime: Path, guest: str, rounds: int) -> 
 
 
 def gets(clusters: list[Cluster], rounds: int) -> None:
-    targets = {}
+    targets: dict[str, tuple[int, int, str]] = {}
     for cluster in clusters:
         server = deploy(cluster, "tally")
         load(*server, "/fill?bytes=16", 1, 1)
