@@ -169,6 +169,11 @@ impl Replica {
         }
     }
 
+    /// The number of calls that wait for the writer lock.
+    pub(super) fn queued_writers(&self) -> usize {
+        self.input.lock().waiters.len()
+    }
+
     pub(super) fn withdraw(&self, id: u64) -> bool {
         let mut input = self.input.lock();
         let at = input.waiters.binary_search_by_key(&id, |waiter| waiter.0);

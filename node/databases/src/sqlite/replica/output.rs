@@ -12,6 +12,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
+/// While this many calls wait for the writer lock, the lock limits the rate, and a batch waits for their commits. Small batches would
+/// take CPU time from the transaction that holds the lock.
+const QUEUED_WRITERS_MIN: usize = 16;
+const BATCH_DELAY: Duration = Duration::from_millis(1);
+const BATCH_DELAYS_MAX: usize = 4;
+
 pub(super) struct Output {
     pub(super) gate: Gate,
     pub(super) held: Vec<(Ticket, Response, Responder)>,
@@ -24,6 +30,11 @@ impl Replica {
     /// Waits for commits. Each batch must be followed by [`Self::make_durable`] or a close. `None` once it is closed.
     pub async fn next_batch(&self) -> Option<Batch> {
         loop {
+            for _ in
+                (0..BATCH_DELAYS_MAX).take_while(|_| self.queued_writers() >= QUEUED_WRITERS_MIN)
+            {
+                tokio::time::sleep(BATCH_DELAY).await;
+            }
             {
                 let Output { gate, events, .. } = &mut *self.output.lock();
                 let batch = gate.next_batch();
