@@ -23,8 +23,13 @@ pub(super) struct Session {
 
 /// The flags that make a printed command address the same cluster and namespace from any directory.
 pub(super) fn target_flags(namespace: &str, context: Option<&str>) -> String {
-    let context = context.map(|name| format!(" --context '{}'", name.replace('\'', r"'\''")));
+    let context = context.map(|name| format!(" --context {}", shell_quoted(name)));
     format!("-n {namespace}{}", context.unwrap_or_default())
+}
+
+/// One word of a suggested command.
+pub(super) fn shell_quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 pub(super) async fn request<T>(work: impl Future<Output = kube::Result<T>>) -> anyhow::Result<T> {

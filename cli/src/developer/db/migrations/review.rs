@@ -7,6 +7,7 @@ use euston_project::Edition;
 use super::folder::Migration;
 use super::plan::{Plan, Record};
 use crate::developer::db::quotes::Finding;
+use crate::developer::db::session::shell_quoted;
 
 /// A message lists no more records or findings than this.
 const LISTED_MAX: usize = 10;
@@ -49,7 +50,7 @@ pub(super) fn review(
     let (mut warnings, mut refusals, mut flags, mut squash) =
         (Vec::new(), Vec::new(), Vec::new(), String::new());
     let target = match policy.dir.map(Path::to_string_lossy) {
-        Some(dir) => format!("{target} --dir '{}'", dir.replace('\'', r"'\''")),
+        Some(dir) => format!("{target} --dir {}", shell_quoted(&dir)),
         None => target.to_owned(),
     };
     let is_strict = policy.edition.has_strict_sql();
