@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 use std::str::FromStr;
 
-use sha2::{Digest as _, Sha256, Sha512};
+use ring::digest::{Context, SHA256, SHA512};
 
 /// The hash function of a [`Digest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,38 +44,39 @@ impl Algorithm {
 }
 
 /// Computes a [`Digest`] incrementally.
-#[derive(Clone, Debug)]
-pub struct Hasher(State);
-
-#[derive(Clone, Debug)]
-enum State {
-    Sha256(Sha256),
-    Sha512(Sha512),
-}
+// On processors without SHA instructions, ring is twice as fast as the crate sha2.
+#[derive(Clone)]
+pub struct Hasher(Algorithm, Context);
 
 impl Hasher {
     /// A hasher that has seen no bytes.
     pub fn new(algorithm: Algorithm) -> Self {
-        Self(match algorithm {
-            Algorithm::Sha256 => State::Sha256(Sha256::new()),
-            Algorithm::Sha512 => State::Sha512(Sha512::new()),
-        })
+        let function = match algorithm {
+            Algorithm::Sha256 => &SHA256,
+            Algorithm::Sha512 => &SHA512,
+        };
+        Self(algorithm, Context::new(function))
     }
 
     /// Adds bytes.
     pub fn update(&mut self, bytes: &[u8]) {
-        match &mut self.0 {
-            State::Sha256(state) => state.update(bytes),
-            State::Sha512(state) => state.update(bytes),
-        }
+        self.1.update(bytes);
     }
 
     /// The digest of all bytes that were added.
     pub fn finish(self) -> Digest {
+        let hash = self.1.finish();
+        let byte = |index: usize| hash.as_ref()[index];
         Digest(match self.0 {
-            State::Sha256(state) => Value::Sha256(state.finalize().into()),
-            State::Sha512(state) => Value::Sha512(state.finalize().into()),
+            Algorithm::Sha256 => Value::Sha256(std::array::from_fn(byte)),
+            Algorithm::Sha512 => Value::Sha512(std::array::from_fn(byte)),
         })
+    }
+}
+
+impl fmt::Debug for Hasher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Hasher").field(&self.0).finish()
     }
 }
 

@@ -1,19 +1,25 @@
-//! Precompiles stored images. Compiled code is specific to its engine, so after an upgrade a node
-//! has images but no code. The first request to each application that is scaled to zero would
-//! otherwise wait for the compiler.
+//! Compiles programs before a container asks for them.
+//!
+//! Compiled code is specific to its engine, so after an upgrade a node has images but no code. The first request to each
+//! application that is scaled to zero would otherwise wait for the compiler.
 
 use super::store::{BUNDLE, FILES};
 use super::unpacked::Program;
-use super::{Images, Shared};
+use super::{Images, LONG_BYTES, Shared};
 use euston_runtime::disk::on_disk;
 use euston_shares::Tenant;
+use futures::FutureExt;
 use std::cmp::Reverse;
+use std::fs::File;
+use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// The delay before precompiling, so that running pods get their code first.
 const AFTER: Duration = Duration::from_secs(10);
+/// How long a program that was compiled during its pull stays loaded for its container, which otherwise loads it from the cache.
+const KEPT: Duration = Duration::from_secs(2);
 
 impl Images {
     /// Compiles the stored images that have no code. Stops at shutdown.
@@ -27,6 +33,31 @@ impl Images {
 }
 
 impl Shared {
+    /// Starts to compile a large program while its image's files are unpacked. Its container reports any error.
+    pub(super) fn compile_during_pull(
+        self: &Arc<Self>,
+        mut file: File,
+        size: u64,
+        tenant: &Tenant,
+    ) {
+        if size < LONG_BYTES {
+            return;
+        }
+        let (this, tenant) = (self.clone(), tenant.clone());
+        tokio::spawn(async move {
+            // Without waiting, so that failing pulls cannot accumulate tasks.
+            let Some(room) = this.room.take(&tenant, size).now_or_never() else {
+                return;
+            };
+            let mut wasm = Vec::new();
+            if let Ok(Ok(wasm)) = on_disk(move || file.read_to_end(&mut wasm).map(|_| wasm)).await {
+                let _image = this.runtime.for_tenant(&tenant).prepare(wasm.into()).await;
+                drop((room, this));
+                tokio::time::sleep(KEPT).await;
+            }
+        });
+    }
+
     /// Compiles one image at a time, most recently used first.
     async fn compile_all(self: &Arc<Self>) {
         let mut stored = self.store.list();

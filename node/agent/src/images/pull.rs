@@ -185,7 +185,12 @@ impl Shared {
             None => None,
         };
         let base = base.filter(|open| !open.is_suspect.load(Ordering::Relaxed));
-        let unpacking = found.unpack_beside(dir.path(), base.as_ref().map(|open| &open.bundle));
+        let on_program = |file, size| self.compile_during_pull(file, size, tenant);
+        let unpacking = found.unpack_beside(
+            dir.path(),
+            base.as_ref().map(|open| &open.bundle),
+            &on_program,
+        );
         let unpacked = download(name, unpacking).await;
         if let (Err(_), Some(open)) = (&unpacked, base) {
             // It may have been damaged since it was opened.

@@ -192,11 +192,11 @@ impl Found {
     /// When the download fails, a digest does not match, the content is malformed or exceeds a
     /// limit, or the image has no Wasm program.
     pub async fn unpack(&self, dir: &Path) -> Result<Bundle, ImageError> {
-        self.unpack_beside(dir, None).await
+        self.unpack_beside(dir, None, &|_, _| {}).await
     }
 
     /// The same, but links the layers that `base` has. The registry is not asked whether the caller may read those, so `base` must
-    /// come from the same repository.
+    /// come from the same repository. `on_program` gets a downloaded and verified program and its size, if files are to follow.
     ///
     /// # Errors
     /// As [`Found::unpack`].
@@ -204,6 +204,7 @@ impl Found {
         &self,
         dir: &Path,
         base: Option<&Bundle>,
+        on_program: &(dyn Fn(File, u64) + Sync),
     ) -> Result<Bundle, ImageError> {
         let reader = &self.reader;
         let is_spin = match &self.parts.spin {
@@ -211,7 +212,8 @@ impl Found {
             None => false,
         };
         if !is_spin {
-            self.unpack_files(dir, base.map(|base| &*base.dir)).await?;
+            self.unpack_files(dir, base.map(|base| &*base.dir), on_program)
+                .await?;
         }
         let (dir, config) = (dir.to_owned(), self.config.clone());
         let seal = move || {
@@ -282,27 +284,35 @@ impl Found {
         &'a self,
         dir: &'a Path,
         base: Option<&'a Path>,
+        on_program: &'a (dyn Fn(File, u64) + Sync),
     ) -> BoxFuture<'a, Result<(), ImageError>> {
         Box::pin(async move {
             let reader = &self.reader;
-            let mut builder = apply_layers(reader, &self.parts.files, dir.to_owned(), base).await?;
+            let mut builder = new_builder(reader, dir.to_owned()).await?;
             let program = self.parts.program.clone();
             let is_linked = (base.zip(program.as_ref()))
                 .is_some_and(|(base, layer)| rootfs::reuse::link_program(base, layer, dir));
+            let mut stored = None;
             if let Some(layer) = program.as_ref().filter(|_| !is_linked) {
                 let store = move |content: &mut dyn Read| {
-                    builder.bare_program = Some(builder.store(content, None)?);
-                    Ok(builder)
+                    let id = builder.store(content, None)?;
+                    let file = File::open(builder.path(id)).map_err(UnpackError::Write)?;
+                    Ok((builder, Some(id), file))
                 };
-                builder = reader.open(layer, store).await?;
+                let file;
+                (builder, stored, file) = reader.open(layer, store).await?;
+                if !self.parts.files.is_empty() {
+                    on_program(file, layer.size);
+                }
             }
+            let builder = apply_layers(reader, &self.parts.files, builder, base).await?;
             let (dir, config) = (dir.to_owned(), self.config.clone());
             let write = move || {
                 builder.write(&dir.join(bundle::ROOT))?;
                 if let Some(layer) = &program {
                     builder.record(&dir, layer).map_err(UnpackError::Write)?;
                 }
-                match builder.bare_program {
+                match stored.or(builder.bare_program) {
                     _ if is_linked => Ok(()),
                     Some(file) => fs::rename(builder.path(file), dir.join(bundle::PROGRAM))
                         .map_err(UnpackError::Write),
@@ -367,13 +377,16 @@ impl Found {
     }
 }
 
+async fn new_builder(reader: &Reader, scratch: PathBuf) -> Result<Builder, ImageError> {
+    reader.blocking(move || Builder::new_in(&scratch)).await
+}
+
 async fn apply_layers(
     reader: &Reader,
     layers: &[Descriptor],
-    scratch: PathBuf,
+    mut builder: Builder,
     base: Option<&Path>,
 ) -> Result<Builder, ImageError> {
-    let mut builder = reader.blocking(move || Builder::new_in(&scratch)).await?;
     for layer in layers {
         if let Some(base) = base {
             let (layer, base) = (layer.clone(), base.to_owned());
@@ -433,7 +446,8 @@ impl FoundFiles {
     /// # Errors
     /// When the download fails, a digest does not match, or a layer is malformed or exceeds a limit.
     pub async fn unpack(&self, parent: &Path) -> Result<PathBuf, ImageError> {
-        let builder = apply_layers(&self.reader, &self.layers, parent.to_owned(), None).await?;
+        let builder = new_builder(&self.reader, parent.to_owned()).await?;
+        let builder = apply_layers(&self.reader, &self.layers, builder, None).await?;
         let root = parent.join(bundle::ROOT);
         self.reader
             .blocking(move || builder.write(&root).map(|()| root))
@@ -445,7 +459,8 @@ impl FoundFiles {
     /// # Errors
     /// As [`FoundFiles::unpack`], and those of `into`.
     pub async fn fetch<F: Files>(&self, mut into: F) -> Result<F, ImageError> {
-        let builder = apply_layers(&self.reader, &self.layers, std::env::temp_dir(), None).await?;
+        let builder = new_builder(&self.reader, std::env::temp_dir()).await?;
+        let builder = apply_layers(&self.reader, &self.layers, builder, None).await?;
         self.reader
             .blocking(move || builder.replay(&mut into).map(|()| into))
             .await

@@ -458,3 +458,31 @@ async fn a_client_that_others_wrote_pushes_and_pulls() {
     let keys = keyring(&[(&host, "user:secret")]);
     assert_eq!(site.pull("v1", &keys).await.unwrap().0, wasm);
 }
+
+#[tokio::test]
+async fn a_program_is_handed_over_before_the_files_are_unpacked() {
+    let site = site(Manner::Open).await;
+    let (config, files) = (
+        ("application/vnd.wasm.config.v0+json", &b"{}"[..]),
+        tar_gzip(&[("a", b"x")]),
+    );
+    for (layer, is_valid) in [(&files[..], true), (&files[..20], false)] {
+        site.image("v1", config, &[(TAR, layer), ("application/wasm", WASM)])
+            .await;
+        let name = format!("{}/team/app:v1", site.address).parse().unwrap();
+        let opened = Puller::new(None, Vec::new())
+            .find("pull", &name, &keyring(&[]))
+            .await
+            .unwrap();
+        let (dir, program) = (tempfile::tempdir().unwrap(), std::sync::OnceLock::new());
+        let on_program = |file, size| program.set((file, size)).unwrap();
+        let unpacked = opened
+            .found
+            .unpack_beside(dir.path(), None, &on_program)
+            .await;
+        assert_eq!(unpacked.is_ok(), is_valid);
+        let ((mut file, size), mut wasm) = (program.into_inner().unwrap(), Vec::new());
+        std::io::copy(&mut file, &mut wasm).unwrap();
+        assert_eq!((&wasm[..], size), (WASM, WASM.len() as u64));
+    }
+}
