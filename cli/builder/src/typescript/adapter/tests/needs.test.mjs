@@ -11,13 +11,12 @@ import { ADAPTER } from "../build/install.mjs";
 import { interfaceOf } from "../build/nest.mjs";
 import { analyse } from "../build/process/syntax.mjs";
 
-test("the uses of Intl and of Unicode's data are found", () => {
+test("the uses of Intl are found", () => {
   for (const [expected, ...sources] of [
-    ["intl", "typeof Intl", "globalThis.Intl", "const { Intl } = globalThis", "a?.toLocaleString()", "a['toLocaleTimeString']()", "process.env.TZ = a", "a.localeCompare(b, [c, d])"],
-    ["unicode", "a.localeCompare(b)", "a.normalize(form)", "path.normalize('NFC')", "path.normalize()", "String.prototype.normalize"],
-    ["", "path.normalize(a)", "A.prototype.toLocaleString = b", "'Intl' // Intl", "a = process.env.TZ"],
+    [true, "typeof Intl", "globalThis.Intl", "const { Intl } = globalThis", "a?.toLocaleString()", "a['toLocaleTimeString']()", "process.env.TZ = a", "a.localeCompare(b, [c, d])"],
+    [false, "a.localeCompare(b)", "a.normalize(form)", "A.prototype.toLocaleString = b", "'Intl' // Intl", "a = process.env.TZ"],
   ]) {
-    for (const source of sources) assert.equal([...analyse(parseSync("a.js", source).program).needs].join(""), expected, source);
+    for (const source of sources) assert.equal(analyse(parseSync("a.js", source).program).needsIntl, expected, source);
   }
 });
 

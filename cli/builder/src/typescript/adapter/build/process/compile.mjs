@@ -25,7 +25,6 @@ import { analyse } from "./syntax.mjs";
  * @property {string[]} [computed] The strings from which it may compute the name of an import.
  * @property {string[]} [located] Strings that may name a package whose files it reads.
  * @property {boolean} [needsIntl]
- * @property {boolean} [needsUnicode]
  * @property {boolean} [needsSockets]
  * @property {{ fetch: boolean, listen: boolean }} [startsServer] See process/catalogue.ts.
  */
@@ -143,8 +142,7 @@ export async function compile(path, source, isDeclaredModule, tools) {
     computed: found.hasComputedImport ? computedNames(found) : undefined,
     located: [...found.located, ...(isOwn(path) && text.includes("node_modules") ? [...found.paths].filter((one) => one.includes("node_modules/") || found.paths.has("node_modules")).map((one) => one.replace(/^.*node_modules\//, "")) : [])],
     startsServer: { fetch: modules.includes("@hono/node-server") || found.names.has("createServer"), listen: found.names.has("listen") },
-    needsIntl: found.needs.has("intl"),
-    needsUnicode: found.needs.has("unicode"),
+    needsIntl: found.needsIntl,
     needsSockets: modules.some((name) => /^(tls|dns(\/promises)?)$/.test(name) || SOCKET_NAMES.get(name)?.some((one) => found.names.has(one))),
   };
 }

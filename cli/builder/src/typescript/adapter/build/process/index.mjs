@@ -82,7 +82,6 @@ export async function buildProcess(given, toolchain, load, variables) {
     interfaces,
     hasSockets: needsSockets || variables.includes("NODE_EXTRA_CA_CERTS"),
     hasIntl,
-    hasUnicode: hasIntl || planned.needsUnicode,
     hasServer: process.env.EUSTON_WORKER !== "1",
   };
   const runtime = [adapterDigest("euston", "node", "process", "runtime"), ...["host.wit", ...COMPONENT_FILES].map((name) => readFileSync(join(ADAPTER, name)))];

@@ -150,7 +150,6 @@ export async function plan(graph, entry, files, commands) {
     interfaces: [...new Set(all.flatMap((path) => graph.unit(path).imports.map(({ target }) => target)).filter((target) => INTERFACE.test(target)))].sort(),
     needsSockets,
     needsIntl,
-    needsUnicode: all.some((path) => graph.unit(path).needsUnicode),
     names: { classes: Object.assign({}, ...all.map((path) => graph.unit(path).classes)), packages, bins, scripts, packageVariables: { npm_package_name: ownName, npm_package_version: version }, startsServer: { fetch: starts("fetch"), listen: starts("listen") } },
   };
 }

@@ -5,7 +5,6 @@ import { builtinModules } from "node:module";
 import { join } from "node:path";
 import { ADAPTER } from "../install.mjs";
 import { ABORT_CONTROLLER, builtinSource, modePlugin, PROCESS_PACKAGES } from "../modules.mjs";
-import { interfaceOf } from "../nest.mjs";
 import { BuildError, say, warn } from "../report.mjs";
 import { INTERFACE, RESOLUTION } from "../sources.mjs";
 import { componentize, writeWit } from "../world.mjs";
@@ -13,7 +12,7 @@ import { lineCount } from "./compile.mjs";
 import { isFile } from "./graph.mjs";
 import { PASSWORD_MODULES } from "./passwords.mjs";
 
-/** @typedef {{ entry: string, variables: string[], preload: string[], interfaces: string[], hasSockets: boolean, hasServer: boolean, hasIntl: boolean, hasUnicode: boolean }} Settings */
+/** @typedef {{ entry: string, variables: string[], preload: string[], interfaces: string[], hasSockets: boolean, hasServer: boolean, hasIntl: boolean }} Settings */
 /** @typedef {{ names: string[], patterns: string[] }} Reads The variables that the packages read while they are evaluated. */
 
 /** @type {Reads} */
@@ -22,9 +21,11 @@ export const NO_READS = { names: [], patterns: [] };
 /** jco-std's versions of Node.js's modules, which the adapter imports as `#std/FILE`. The package exports only some of its files. */
 const STANDARD_MODULES = "node_modules/@bytecodealliance/jco-std/dist/wasi/0.2.x/node/24.x.x";
 
-/** The runtime imports all of these, but the component only those that the project needs. @param {string} name @param {Settings} settings */
-function isOmitted(name, { hasSockets, hasServer, hasUnicode, interfaces }) {
-  if (name === interfaceOf("unicode")) return !hasUnicode;
+/**
+ * Each set of imports is a different engine for a cluster to compile, so only those that change how a pod runs are optional.
+ * @param {string} name @param {Settings} settings
+ */
+function isOmitted(name, { hasSockets, hasServer, interfaces }) {
   return !interfaces.includes(name) && ((!hasSockets && /^(wasi:sockets|euston:process\/tls)/.test(name)) || (!hasServer && name.startsWith("euston:process/server")));
 }
 

@@ -1,6 +1,6 @@
 // Finds what a module's syntax tree imports, declares and refers to.
 
-import { needOf } from "../intl/uses.mjs";
+import { usesIntl } from "../intl/uses.mjs";
 import { hasUnicodeProperties } from "../sources.mjs";
 import { isBcryptLoop } from "./passwords.mjs";
 
@@ -69,8 +69,7 @@ export function analyse(program) {
     depth: 0,
     /** The offsets of their bodies. @type {number[]} */
     bcryptLoops: [],
-    /** @type {Set<import("../intl/uses.mjs").Need | undefined>} */
-    needs: new Set(),
+    needsIntl: false,
     hasTopLevelAwait: false,
   };
 
@@ -81,7 +80,7 @@ export function analyse(program) {
     const [pattern, flags] = node.callee?.name === "RegExp" && node.arguments.length === 2 ? node.arguments.map(literalText) : ["", ""];
     if (pattern && flags) node.regex = { pattern, flags };
     else if (/[uv]/.test(flags ?? "u")) found.patternCalls.push(node);
-    found.needs.add(needOf(node, parent, key));
+    found.needsIntl ||= usesIntl(node, parent, key);
     if (type === "Identifier") {
       found.names.add(node.name);
       if (node.name === "module" && (key === "arguments" || /^(filename|path)$/.test(parent.property?.name))) found.names.add("__filename");
