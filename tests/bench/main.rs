@@ -411,7 +411,11 @@ async fn run(args: &Args) -> anyhow::Result<Report> {
         report.overload = Some(Box::pin(rows).await.into());
     }
     if wants(Part::Greedy) {
-        report.greedy = Some(Box::pin(greedy::measure(&at, seconds)).await.into());
+        report.greedy = Some(
+            Box::pin(greedy::measure(&at, wasmtime.as_deref(), seconds))
+                .await
+                .into(),
+        );
     }
     if wants(Part::Calls) {
         progress("calls in process and over the loopback");

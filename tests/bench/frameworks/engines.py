@@ -4,9 +4,13 @@
 import argparse
 import itertools
 import shutil
+import subprocess
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
+from threading import Thread
 from urllib.request import urlopen
 
 from measure import memory_mib, run
@@ -33,8 +37,27 @@ def build(euston: Path, name: str, directory: Path) -> Path:
     return project
 
 
-def serve(cluster: Cluster, project: Path, number: int) -> float:
-    """Deploys a variant with its own digest, and so its own snapshot. Returns the seconds from before the push until it is Ready."""
+@contextmanager
+def creation_times(cluster: Cluster) -> Iterator[dict[str, float]]:
+    """Yields a dictionary that gets the time at which each Deployment appears."""
+    times: dict[str, float] = {}
+    with subprocess.Popen(["kubectl", "--kubeconfig", cluster.kubeconfig, "get", "deployments", "--watch", "-oname"], stdout=subprocess.PIPE, text=True) as watch:
+
+        def record() -> None:
+            for line in watch.stdout or []:
+                times.setdefault(line.strip().rpartition("/")[2], time.monotonic())
+
+        reader = Thread(target=record)
+        reader.start()
+        try:
+            yield times
+        finally:
+            watch.terminate()
+            reader.join()
+
+
+def serve(cluster: Cluster, project: Path, number: int) -> tuple[float, float]:
+    """Deploys a variant with its own digest, and so its own snapshot. Returns the times before the push and when it is Ready."""
     program = project / ".euston/build/app.wasm"
     original = program.rename(project / ".euston/original.wasm")
     try:
@@ -42,13 +65,13 @@ def serve(cluster: Cluster, project: Path, number: int) -> float:
         program.write_bytes(original.read_bytes() + bytes([0, 5, 0]) + number.to_bytes(4, "little"))
         began = time.monotonic()
         port = replace(cluster, project=project).deploy("--no-build", f"--name={project.name}-{number}")
-        seconds = time.monotonic() - began
+        ready = time.monotonic()
     finally:
         original.replace(program)
     for _ in range(5):
         with urlopen(f"http://127.0.0.1:{port}{APPLICATIONS[project.name][3]}", timeout=60) as response:
             response.read()
-    return seconds
+    return began, ready
 
 
 def main() -> None:
@@ -59,10 +82,11 @@ def main() -> None:
     options = parser.parse_args()
     with scratch_directory() as scratch:
         projects = [build(options.euston, name, options.builds or scratch) for name in APPLICATIONS]
-        with euston_server(options.euston, scratch) as cluster:
+        with euston_server(options.euston, scratch) as cluster, creation_times(cluster) as created:
             print(f"memory without applications: {memory_mib(cluster.pid):.0f} MiB")
             for number, project in enumerate(itertools.islice(itertools.cycle(projects), options.applications)):
-                print(f"{project.name}-{number}: {serve(cluster, project, number):.2f} s", flush=True)
+                name, (began, ready) = f"{project.name}-{number}", serve(cluster, project, number)
+                print(f"{name}: {ready - created[name]:.2f} s from its creation, {ready - began:.2f} s with the push", flush=True)
             time.sleep(SETTLE_SECONDS)
             print(f"memory with {options.applications}: {memory_mib(cluster.pid):.0f} MiB")
 

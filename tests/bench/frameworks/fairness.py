@@ -8,11 +8,11 @@ import re
 import resource
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from statistics import quantiles
 
-from measure import run, until
+from measure import run, started, until
 from run import Cluster
 from servers import GUESTS, absolute, euston_server, scratch_directory, wasmtime_server
 
@@ -40,9 +40,10 @@ def remove(cluster: Cluster, namespace: str) -> None:
     until("the pods have ended", lambda: not kubectl(cluster, "get", "pods", "-oname", "-n", namespace), 0.2)
 
 
-def flood(port: int, path: str, connections: int, seconds: int) -> float:
+def flood(port: int, path: str, connections: int, seconds: int, closes: bool) -> float:
     """The successful requests per second."""
-    report = run(["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "--timeout=30s", f"http://127.0.0.1:{port}{path}"], Path.cwd())
+    headers = ["-H", "Connection: close"] if closes else []
+    report = run(["wrk", "-t1", *headers, f"-c{connections}", f"-d{seconds}s", "--timeout=30s", f"http://127.0.0.1:{port}{path}"], Path.cwd())
     sent, refused = (sum(map(int, re.findall(pattern, report))) for pattern in (r"(\d+) requests in", r"3xx responses: (\d+)"))
     return (sent - refused) / seconds
 
@@ -67,24 +68,30 @@ def main() -> None:
     parser.add_argument("wasmtime", type=absolute)
     parser.add_argument("euston", type=absolute, nargs="+", help="the binaries to compare")
     parser.add_argument("--floods", nargs="+", choices=KINDS, default=list(KINDS))
+    parser.add_argument("--quiet", nargs="+", choices=KINDS, default=list(KINDS), help="version 0.3.0 has only handlers")
+    parser.add_argument("--loops", type=int, default=0, help="processes that compute during each flood")
+    parser.add_argument("--close", action="store_true", help="the flood opens a connection for each request")
     parser.add_argument("--pods", nargs="+", type=int, default=[1, 20, 100])
     parser.add_argument("--connections", type=int, default=2000)
     parser.add_argument("--seconds", type=int, default=10)
     options = parser.parse_args()
     _, descriptors = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
-    print(f"| Binary | Flood | Pods | Requests/s | p99, ms: process | {' | '.join(KINDS)} | Worst ratio |\n|{' --- |' * 9}")
+    print(f"| Binary | Flood | Pods | Requests/s | p99, ms: process | {' | '.join(options.quiet)} | Worst ratio |\n|{' --- |' * (6 + len(options.quiet))}")
     with scratch_directory() as scratch, wasmtime_server(options.wasmtime, "hello", scratch) as (_, control), ThreadPoolExecutor(1 + len(KINDS)) as pool:
         for euston in options.euston:
             with euston_server(euston, scratch) as cluster:
                 kubectl(cluster, "create", "namespace", "flood")
-                quiet = [(control, "/"), *(deploy(cluster, kind, "default", 1) for kind in KINDS)]
+                quiet = [(control, "/"), *(deploy(cluster, kind, "default", 1) for kind in options.quiet)]
                 for kind in options.floods:
                     for pods in options.pods:
                         target = deploy(cluster, kind, "flood", pods)
-                        probes = [pool.submit(p99_ms, *one, options.seconds) for one in quiet]
-                        rate = flood(*target, options.connections, WARM_UP_SECONDS + options.seconds)
-                        times = [probe.result() for probe in probes]
+                        with ExitStack() as loops:
+                            for _ in range(options.loops):
+                                loops.enter_context(started(["sh", "-c", "while :; do :; done"], scratch))
+                            probes = [pool.submit(p99_ms, *one, options.seconds) for one in quiet]
+                            rate = flood(*target, options.connections, WARM_UP_SECONDS + options.seconds, options.close)
+                            times = [probe.result() for probe in probes]
                         cells = " | ".join(f"{value:.1f}" for value in [*times, max(times[1:]) / times[0]])
                         print(f"| {euston.name} | {kind} | {pods} | {rate:,.0f} | {cells} |", flush=True)
                     remove(cluster, "flood")

@@ -3,6 +3,7 @@
 mod flood;
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -14,7 +15,7 @@ use crate::load::{Connection, Latency};
 use crate::rows::{Figure, Row, Rows};
 use crate::servers::{Agent, Servers};
 use crate::tenant::{self, Tenant};
-use crate::throughput::responds;
+use crate::throughput::{responds, start_wasmtime};
 use crate::{open_loop, progress};
 
 const SQL: &str = "spin-databases-async";
@@ -25,7 +26,11 @@ const RAMP: Duration = Duration::from_secs(15);
 
 type Target = (&'static str, SocketAddr, &'static str);
 
-pub(crate) async fn measure(at: &Setting<'_>, time: Duration) -> anyhow::Result<Vec<Row>> {
+pub(crate) async fn measure(
+    at: &Setting<'_>,
+    wasmtime: Option<&Path>,
+    time: Duration,
+) -> anyhow::Result<Vec<Row>> {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
     setrlimit(Resource::Nofile, files)?;
@@ -40,7 +45,7 @@ pub(crate) async fn measure(at: &Setting<'_>, time: Duration) -> anyhow::Result<
         .send("bench", "/sqlite", script.into())
         .await?;
     let account = "/account?id=1";
-    let targets = [
+    let mut targets = vec![
         ("local", web, "/"),
         ("through another node", remote(web), "/"),
         (
@@ -54,9 +59,17 @@ pub(crate) async fn measure(at: &Setting<'_>, time: Duration) -> anyhow::Result<
             account,
         ),
     ];
+    let peer = match wasmtime {
+        Some(wasmtime) => Some(start_wasmtime(at, wasmtime, &at.example("hello")?, &[]).await?),
+        None => None,
+    };
+    targets.extend(
+        peer.iter()
+            .map(|(_, address)| ("a separate process", *address, "/")),
+    );
     responds(remote(web), "/", || Ok(())).await?;
     progress("the quiet namespace alone");
-    let alone = observe(targets, time * 3).await?;
+    let alone = observe(targets.clone(), time * 3).await?;
 
     progress("the greedy namespace");
     let greedy = Tenant::new(&servers.client, "greedy").await?;
@@ -65,7 +78,7 @@ pub(crate) async fn measure(at: &Setting<'_>, time: Duration) -> anyhow::Result<
         () = Box::pin(flood.run()) => anyhow::bail!("the flood ended"),
         beside = async {
             tokio::time::sleep(RAMP).await;
-            let (beside, started) = tokio::join!(observe(targets, time * 3), flood::start_images(&greedy));
+            let (beside, started) = tokio::join!(observe(targets.clone(), time * 3), flood::start_images(&greedy));
             started.and(beside)
         } => beside?,
     };
@@ -87,12 +100,12 @@ pub(crate) async fn measure(at: &Setting<'_>, time: Duration) -> anyhow::Result<
 }
 
 /// Runs on a thread of its own, so that generating the flood does not delay it.
-async fn observe(targets: [Target; 4], time: Duration) -> anyhow::Result<Vec<Latency>> {
+async fn observe(targets: Vec<Target>, time: Duration) -> anyhow::Result<Vec<Latency>> {
     tokio::task::spawn_blocking(move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
-        let loads = targets.map(async |(name, address, path)| {
+        let loads = targets.into_iter().map(async |(name, address, path)| {
             let replies = open_loop::run(address, path, RATE, time).await;
             if let Some(error) = replies.iter().find_map(|one| one.result.as_ref().err()) {
                 progress(&format!("first failure of {name}: {error:#}"));

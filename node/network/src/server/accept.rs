@@ -23,6 +23,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 const GRACE: Duration = Duration::from_millis(500);
 /// The least time between two searches for idle connections, which visit all.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
+/// The most connections that one search closes. Other requests wait behind that work.
+const EVICTIONS_MAX: usize = 128;
 /// At the gateway, a client leaves one connection of a Service's share for each this many that it has.
 const CLIENT_MULTIPLE: usize = 7;
 
@@ -211,10 +213,12 @@ impl ConnectionLimit {
             }
         }
         idle.sort_unstable_by_key(|(since, id, _)| (*since, *id));
-        for (_, id, holder) in idle
-            .iter()
-            .take(self.max.div_ceil(16).min(idle.len().div_ceil(2)))
-        {
+        for (_, id, holder) in idle.iter().take(
+            self.max
+                .div_ceil(16)
+                .min(idle.len().div_ceil(2))
+                .min(EVICTIONS_MAX),
+        ) {
             if let Some(connection) = state.remove(Some(holder), *id) {
                 connection.evict.abort();
             }

@@ -13,7 +13,7 @@ use crate::http::buffered::Gateway;
 use crate::http::gate::{Gate, Origin};
 use crate::http::p2::idle::IdleInstances;
 use crate::http::resident::{ALL_PORTS, Resident, ResidentSpec};
-use crate::http::reuse::warm::Warm;
+use crate::http::reuse::available::Warm;
 use crate::http::serve;
 use crate::http::slow_clients::SlowClients;
 use crate::image::{Http, Image, Linked};

@@ -6,6 +6,7 @@ use super::file_calls::FileCalls;
 use super::namespace::Namespace;
 use super::rounds::{Quota, Wait, Work};
 use super::scheduler::Share;
+use super::slice;
 use super::start::{StartPermit, StartQueue};
 use super::threads::Lanes;
 use crate::limits::MemoryAccount;
@@ -110,15 +111,24 @@ impl CpuAccount {
 
     /// Whether its guests belong on the low-priority threads.
     pub(super) fn has_low_priority(&self) -> bool {
+        let classifier = self.deciding_classifier();
         let is_low = |class| match class {
             Class::Light => false,
-            Class::Busy => self.lanes.contention.has_starvation(Instant::now),
+            Class::Busy => {
+                classifier.is_sustained() && self.lanes.contention.has_starvation(Instant::now)
+            }
             Class::Computing => true,
         };
         // The container may have been idle since its last slice.
-        let classifier = self.deciding_classifier();
         is_low(classifier.class()) && is_low(classifier.record(Instant::now(), Sample::default()))
             || self.file_calls.exceed_share() && self.namespace.has_neighbours()
+    }
+
+    /// Records that this thread has read a request. If its guest runs elsewhere, the next guest here must not be charged for that.
+    pub(crate) fn record_arrival(&self) {
+        if self.has_low_priority() {
+            slice::discard_overhead();
+        }
     }
 
     fn deciding_classifier(&self) -> &Classifier {

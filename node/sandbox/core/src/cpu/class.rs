@@ -1,7 +1,7 @@
 //! Classifies containers by their recent use of CPU time.
 
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Credit accrues at one CPU second per this many seconds.
@@ -9,6 +9,8 @@ const RATE: u32 = 10;
 /// The maximum credit and the maximum debt. A request may use this much CPU time before it has to
 /// share. A container is light again after idling for `2 * BURST * RATE`.
 const BURST: Duration = Duration::from_millis(10);
+/// The same for [`Classifier::is_sustained`]. The requests that accumulate during a stall must not exceed it.
+const SUSTAINED_BURST: Duration = Duration::from_millis(100);
 /// The credit for computations also accrues at one CPU second per this many seconds of short requests. An interpreter's occasional
 /// start or garbage collection then does not move its whole server to other threads.
 const SHORT_RATE: u32 = 4;
@@ -43,12 +45,14 @@ pub(super) struct Sample {
 #[derive(Debug)]
 pub(super) struct Classifier {
     class: AtomicU8,
+    is_sustained: AtomicBool,
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
     all: Credit,
+    sustained: Credit,
     computations: Credit,
     /// When the credits were last updated.
     at: Instant,
@@ -60,21 +64,26 @@ struct State {
 struct Credit {
     /// The balance above the maximum debt.
     balance: Duration,
+    burst: Duration,
     is_exceeded: bool,
 }
 
 impl Credit {
-    const FULL: Self = Self {
-        balance: BURST.saturating_mul(2),
-        is_exceeded: false,
-    };
+    fn full(burst: Duration) -> Self {
+        Self {
+            balance: burst + burst,
+            burst,
+            is_exceeded: false,
+        }
+    }
 
     fn update(&mut self, earned: Duration, used: Duration, is_contended: bool) {
+        let full = self.burst + self.burst;
         // Earning comes first, so that a pause clears the debt even if this slice spends again.
-        self.balance = (self.balance + earned).min(Self::FULL.balance);
-        self.is_exceeded &= self.balance < Self::FULL.balance;
+        self.balance = (self.balance + earned).min(full);
+        self.is_exceeded &= self.balance < full;
         self.balance = self.balance.saturating_sub(used);
-        self.is_exceeded = is_contended && (self.is_exceeded || self.balance < BURST);
+        self.is_exceeded = is_contended && (self.is_exceeded || self.balance < self.burst);
     }
 }
 
@@ -82,9 +91,11 @@ impl Classifier {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             class: AtomicU8::new(Class::Light as u8),
+            is_sustained: AtomicBool::new(false),
             state: Mutex::new(State {
-                all: Credit::FULL,
-                computations: Credit::FULL,
+                all: Credit::full(BURST),
+                sustained: Credit::full(SUSTAINED_BURST),
+                computations: Credit::full(BURST),
                 at: now,
                 contended_at: None,
             }),
@@ -95,6 +106,11 @@ impl Classifier {
     pub(super) fn class(&self) -> Class {
         [Class::Light, Class::Busy, Class::Computing]
             [usize::from(self.class.load(Ordering::Relaxed))]
+    }
+
+    /// Whether its guests' own CPU time has exceeded a tenth of a CPU for long. Only then can it be starving other containers.
+    pub(super) fn is_sustained(&self) -> bool {
+        self.is_sustained.load(Ordering::Relaxed)
     }
 
     /// Records a slice that ended at `now`, and returns the new class. The default sample only lets time pass.
@@ -111,6 +127,11 @@ impl Classifier {
         state
             .all
             .update(earned, sample.used + sample.overhead, is_contended);
+        state.sustained.update(earned, sample.used, is_contended);
+        if self.is_sustained() != state.sustained.is_exceeded {
+            self.is_sustained
+                .store(state.sustained.is_exceeded, Ordering::Relaxed);
+        }
         let earned = earned + (sample.used - computed) / SHORT_RATE;
         state.computations.update(earned, computed, is_contended);
         let class = match (state.computations.is_exceeded, state.all.is_exceeded) {
@@ -161,6 +182,13 @@ impl Contention {
         }
         let age = now.saturating_sub(self.changed.load(Ordering::Relaxed));
         Duration::from_millis(age) < CONTENTION_MEMORY
+    }
+
+    /// Whether one has recently run after another.
+    pub(super) fn has_changed(&self, now: Instant) -> bool {
+        let changed = self.changed.load(Ordering::Relaxed);
+        changed > 0
+            && Duration::from_millis(self.millis(now).saturating_sub(changed)) < CONTENTION_MEMORY
     }
 
     /// Records that the kernel kept a computing container from running.
@@ -276,5 +304,21 @@ mod tests {
         contention.record_starvation(now);
         assert!(contention.has_starvation(|| now + ms(249)));
         assert!(!contention.has_starvation(|| now + ms(250)));
+    }
+
+    #[test]
+    fn a_burst_is_busy_but_not_sustained() {
+        let mut now = Instant::now();
+        let classifier = Classifier::new(now);
+        for (slices, is_sustained) in [(50, false), (100, true)] {
+            for _ in 0..slices {
+                now += ms(1);
+                classifier.record(now, contended(ms(1), false));
+            }
+            assert_eq!(
+                (classifier.class(), classifier.is_sustained()),
+                (Class::Busy, is_sustained)
+            );
+        }
     }
 }

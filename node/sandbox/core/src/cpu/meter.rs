@@ -18,9 +18,10 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tokio::time::Sleep;
 
-/// CPU time without blocking after which a request counts as a computation. Moving it to another thread then costs little in
-/// comparison.
-const COMPUTATION_MIN: Duration = Duration::from_micros(500);
+/// CPU time without blocking after which a request counts as a computation. With cold caches, a new sandbox alone takes half of it.
+const COMPUTATION_MIN: Duration = Duration::from_millis(1);
+/// The least CPU time after a wait that the start queue counts as deferred work.
+const DEFERRED_MIN: Duration = Duration::from_micros(500);
 /// CPU time without blocking after which a guest competes with the node's own threads, even if no other container runs.
 const CONTENDED_MIN: Duration = Duration::from_millis(10);
 /// A slice that waited for a CPU this long, and for half of its CPU time, was starved.
@@ -219,9 +220,7 @@ impl<F: Future> Future for Metered<F> {
         let is_server = this.process.as_ref().is_some_and(|one| one.is_server());
         let unbroken = since_input(this.unbroken, used, elapsed.inputs * u32::from(is_server));
         this.unbroken = unbroken * u32::from(is_interrupted);
-        if this.serves_requests
-            && this.has_blocked
-            && (COMPUTATION_MIN..HOLD_MAX).contains(&unbroken)
+        if this.serves_requests && this.has_blocked && (DEFERRED_MIN..HOLD_MAX).contains(&unbroken)
         {
             account.starts.deferred(used);
         }

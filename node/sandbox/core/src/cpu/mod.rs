@@ -8,8 +8,8 @@
 //! | busy | request threads | in weighted [`rounds`] |
 //! | computing | low-priority threads | slice by slice, by the [`scheduler`] |
 //!
-//! The kernel knows nothing of containers' weights. So while it keeps computing containers from running, busy ones join them on the
-//! low-priority threads, and one scheduler orders both.
+//! The kernel knows nothing of containers' weights. So while it keeps computing containers from running, persistently busy ones
+//! join them on the low-priority threads, and one scheduler orders both.
 
 pub(crate) mod account;
 pub(crate) mod batch;

@@ -15,7 +15,7 @@ const LIGHT_FACTOR: u32 = 4;
 #[derive(Debug)]
 pub(crate) struct Namespaces {
     all: Mutex<HashMap<Tenant, Weak<Namespace>>>,
-    contention: Arc<Contention>,
+    pub(super) contention: Arc<Contention>,
 }
 
 impl Namespaces {
@@ -91,9 +91,13 @@ impl Namespace {
         if !sample.is_contended && self.shares_node() {
             (sample.is_contended, sample.is_computation) = (true, false);
         }
-        let is_light = self.light.class() == Class::Light;
-        if is_light {
+        let class = self.light.class();
+        let is_light = class == Class::Light;
+        // Overhead may come from another namespace's connections, so it must not lead to a lower priority.
+        if is_light || class == Class::Busy && !self.light.is_sustained() {
             sample.used /= LIGHT_FACTOR;
+        }
+        if is_light {
             sample.overhead /= LIGHT_FACTOR;
         }
         match own == Class::Light && (sample.is_contended || !is_light) {
@@ -172,5 +176,27 @@ mod tests {
         assert_eq!([flood(0), flood(950)], [Class::Light, Class::Busy]);
         drop(idle);
         assert_eq!(flood(950), Class::Light);
+    }
+
+    #[test]
+    fn overhead_does_not_lower_the_priority_of_a_light_namespace() {
+        let mut now = Instant::now();
+        let all = Namespaces::new(now);
+        let [quiet, other] = ["quiet", "other"].map(|name| all.of(&Tenant::namespace(name), now));
+        let sample = Sample {
+            used: Duration::from_millis(1),
+            overhead: Duration::from_millis(4),
+            is_computation: true,
+            ..Sample::default()
+        };
+        for _ in 0..1000 {
+            now += sample.used + sample.overhead;
+            other.record(now, Class::Computing, Sample::default());
+            quiet.record(now, Class::Light, sample);
+        }
+        assert_eq!(
+            (quiet.light.class(), quiet.light.is_sustained()),
+            (Class::Busy, false)
+        );
     }
 }

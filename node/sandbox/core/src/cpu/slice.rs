@@ -18,7 +18,7 @@ thread_local! {
     static READING: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
     /// The start of the slice in progress.
     static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
-    /// The end of the last slice, unless the thread has run out of work since.
+    /// The end of the last slice, unless the time since is no overhead.
     static ENDED: Cell<Option<Instant>> = const { Cell::new(None) };
     static INTERRUPTED: Cell<bool> = const { Cell::new(false) };
     static INPUTS: Cell<u32> = const { Cell::new(0) };
@@ -88,8 +88,8 @@ fn read_cpu_clock(now: Instant) -> Duration {
     cpu
 }
 
-/// Records that this thread has run out of work.
-pub(super) fn record_idleness() {
+/// Charges this thread's time since its last slice to no guest.
+pub(super) fn discard_overhead() {
     ENDED.set(None);
 }
 
@@ -154,7 +154,7 @@ mod tests {
         overhead();
         std::thread::sleep(OVERHEAD_MAX * 2);
         assert_eq!(overhead(), OVERHEAD_MAX);
-        record_idleness();
+        discard_overhead();
         assert_eq!(overhead(), Duration::ZERO);
     }
 }

@@ -53,6 +53,11 @@ pub(crate) struct Lanes {
 }
 
 impl Lanes {
+    /// Whether guests of more than one namespace have run recently.
+    pub(crate) fn has_several_namespaces(&self) -> bool {
+        self.namespaces.contention.has_changed(Instant::now())
+    }
+
     pub(super) fn handle(&self, has_low_priority: bool) -> &Handle {
         match has_low_priority {
             true => &self.low_priority,
@@ -81,7 +86,7 @@ impl Threads {
                 .on_thread_start(on_start)
                 .on_thread_park(|| {
                     batch::end();
-                    slice::record_idleness();
+                    slice::discard_overhead();
                 })
                 .enable_all()
                 .build()

@@ -189,6 +189,7 @@ impl Gate {
         origin: Origin,
         deadline: Instant,
     ) -> Result<(Entered, Option<StartPermit>), HandleError> {
+        shared.cpu.record_arrival();
         if origin == Origin::Probe
             && let Some(entered) = Entered::beside_the_limit(&self.probes)
         {

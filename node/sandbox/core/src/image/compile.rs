@@ -27,6 +27,8 @@ const LONG_BYTES: usize = 4 << 20;
 /// saturated machine. At 10 they would get nine times, and an interpreter's image would take half
 /// an hour on a busy machine.
 pub(crate) const NICENESS: i32 = 5;
+/// That of [`Need::Last`]. Several compilers at the usual value take more than half of the CPUs from the request threads.
+pub(crate) const LAST_NICENESS: i32 = 15;
 
 /// How urgently the code is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +37,8 @@ pub(crate) enum Need {
     Now,
     /// It is compiled ahead of use.
     Later,
+    /// It is one of several short compilations of a namespace, and other namespaces' requests go first.
+    Last,
 }
 
 /// Which of wasmtime's compilers is used.
@@ -80,6 +84,20 @@ impl Default for Queues {
 }
 
 impl Queues {
+    /// The need of a binary that has its turn, while several namespaces run guests.
+    pub(crate) fn need_in_contention(
+        &self,
+        tenant: &Tenant,
+        wasm_bytes: usize,
+        need: Need,
+    ) -> Need {
+        let turns = self.little.held(tenant).0 + self.others.held(tenant).0;
+        match turns > 1 && wasm_bytes < LONG_BYTES {
+            true => Need::Last,
+            false => need,
+        }
+    }
+
     /// Waits for a turn.
     pub(crate) async fn turn(&self, tenant: &Tenant, effort: CompileCost) -> Turn {
         let large = match effort {
@@ -134,7 +152,7 @@ pub(crate) fn precompile(engine: &Engine, wasm: &[u8], component: bool) -> Resul
 
 /// Does the work on threads of its own, and waits for it.
 fn apart<T: Send>(job: &Job<'_>, work: impl FnOnce() -> T + Send) -> T {
-    let gives_way = job.wasm.len() >= LONG_BYTES || job.need == Need::Later;
+    let gives_way = job.wasm.len() >= LONG_BYTES || job.need != Need::Now;
     let threads = rayon::ThreadPoolBuilder::new()
         .thread_name(|_| "wasm-compile".to_owned())
         .start_handler(move |_| {
@@ -162,5 +180,21 @@ mod tests {
             let _held: Vec<_> = std::iter::from_fn(|| turn("greedy")).collect();
             assert!(turn("quiet").is_some());
         }
+    }
+
+    #[test]
+    fn further_short_compilations_of_a_namespace_come_last() {
+        let queues = Queues::default();
+        let tenants = [("greedy", "a"), ("greedy", "b"), ("quiet", "a")]
+            .map(|(namespace, name)| Tenant::application(namespace, name));
+        let _turns = tenants.each_ref().map(|one| {
+            queues
+                .turn(one, CompileCost::Little)
+                .now_or_never()
+                .unwrap()
+        });
+        let needs = [(1, 0), (1, LONG_BYTES), (2, 0)]
+            .map(|(index, bytes)| queues.need_in_contention(&tenants[index], bytes, Need::Now));
+        assert_eq!(needs, [Need::Last, Need::Now, Need::Now]);
     }
 }

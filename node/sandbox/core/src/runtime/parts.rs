@@ -49,7 +49,7 @@ impl Runtime {
             Fetched::Code(code) => Ok(code),
             Fetched::Missing(effort) => {
                 let _turn = self.inner.compiling.turn(&self.tenant, effort).await;
-                self.inner.compile(part, effort, need).await
+                self.compile(part, effort, need).await
             }
         }
     }
@@ -71,7 +71,7 @@ impl Runtime {
                 (Some(code), _) => Fetched::Code(code),
                 (None, None) => self.fetch(part).await?,
                 (None, Some((effort, _))) => {
-                    Fetched::Code(host.compile(part, *effort, need).await?)
+                    Fetched::Code(self.compile(part, *effort, need).await?)
                 }
             };
             match fetched {
@@ -87,6 +87,21 @@ impl Runtime {
                 }
             }
         }
+    }
+
+    async fn compile(
+        &self,
+        part: &Part,
+        effort: CompileCost,
+        mut need: Need,
+    ) -> Result<Code, ImageError> {
+        let host = &self.inner;
+        if host.threads.lanes().has_several_namespaces() {
+            need = host
+                .compiling
+                .need_in_contention(&self.tenant, part.wasm.len(), need);
+        }
+        host.compile(part, effort, need).await
     }
 
     async fn fetch(&self, part: &Part) -> Result<Fetched, ImageError> {

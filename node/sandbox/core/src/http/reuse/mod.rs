@@ -11,11 +11,11 @@
 //! sandbox does not pick the request up, it gets a new one. So a guest that computes never delays
 //! requests that could run beside it.
 
+pub(crate) mod available;
 mod body;
 mod driver;
 mod open_requests;
 mod sandbox;
-pub(crate) mod warm;
 
 use crate::container::Shared;
 use crate::cpu::StartPermit;
@@ -24,6 +24,7 @@ use crate::http::body::Body;
 use crate::http::gate::Origin;
 use crate::http::serve::{HandlerStart, with_url};
 use crate::state::Guest;
+use available::Slot;
 use open_requests::InFlightRequest;
 use sandbox::Resources;
 use std::sync::Arc;
@@ -32,7 +33,6 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
-use warm::Slot;
 use wasmtime_wasi_http::p3::bindings::ServicePre;
 
 /// The interval for checking whether a sandbox has picked up a request: a few ticks, enough to

@@ -1,9 +1,9 @@
 //! One sandbox, from its first request to its end.
 
 use super::Job;
+use super::available::{Slot, Warm};
 use super::body::{ResponseBody, Source};
 use super::open_requests::{self, InFlightRequest, OpenRequests, Verdict};
-use super::warm::{Slot, Warm};
 use crate::admission::Ticket;
 use crate::container::Shared;
 use crate::cpu::meter::{Inbox, Metered};

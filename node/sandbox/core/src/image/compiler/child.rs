@@ -4,7 +4,9 @@ use super::{Bounds, Request, write_numbers};
 use crate::engine;
 use crate::image::compile::{NICENESS, Tier, precompile};
 use euston_platform::{confinement, descriptors, process};
-use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
+use rustix::process::{
+    Resource, Rlimit, getpriority_process, getrlimit, setpriority_process, setrlimit,
+};
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
@@ -35,7 +37,7 @@ fn answer() -> io::Result<()> {
     let engine = match request.tier {
         Tier::Optimized => {
             // Compilation can proceed at normal priority if this fails.
-            let _ = setpriority_process(None, NICENESS);
+            let _ = setpriority_process(None, NICENESS.max(getpriority_process(None).unwrap_or(0)));
             engine::without_sandboxes(cpu_features.as_deref())
         }
         Tier::Baseline => engine::baseline(),

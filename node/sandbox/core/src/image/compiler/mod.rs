@@ -10,10 +10,10 @@ mod child;
 pub use child::compile_for_parent;
 
 use crate::error::ImageError;
-use crate::image::compile::{Job, Tier};
+use crate::image::compile::{Job, LAST_NICENESS, Need, Tier};
 use crate::plan::Machine;
 use euston_platform::confinement::{self, Support};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, setpriority_process};
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
@@ -95,6 +95,10 @@ impl Compiler {
             .stderr(Stdio::piped())
             .spawn()
             .map_err(cannot_start)?;
+        if job.need == Need::Last {
+            // The child starts its threads after it has the request, so they inherit this. A failure only keeps the usual priority.
+            let _ = setpriority_process(Some(Pid::from_child(&process)), LAST_NICENESS);
+        }
         let mut answer = CompilerOutput {
             process,
             socket,
