@@ -30,8 +30,8 @@ jobs:
     strategy:
       matrix:
         include:
-          - { runner: ubuntu-24.04, arch: x86_64 }
-          - { runner: ubuntu-24.04-arm, arch: aarch64 }
+          - { runner: ubuntu-24.04, arch: x86_64, build: build-relocatable }
+          - { runner: ubuntu-24.04-arm, arch: aarch64, build: build --release --package euston }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     defaults:
@@ -54,7 +54,14 @@ jobs:
           cargo fetch --locked
           docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/euston" --workdir /euston \
               --volume "$(rustc --print sysroot):/rust:ro" --volume "$HOME/.cargo:/cargo" --env CARGO_HOME=/cargo \
-              "$MANYLINUX" sh -c 'PATH=/rust/bin:$PATH cargo build --frozen --release --package euston'
+              "$MANYLINUX" sh -c 'PATH=/rust/bin:$PATH cargo --frozen ${{ matrix.build }}'
+      - name: Optimise the layout of the code
+        if: matrix.arch == 'x86_64'
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes bolt-19 libbolt-19-dev "linux-tools-$(uname -r)" wrk
+          sudo sysctl kernel.perf_event_paranoid=2
+          cli/packaging/optimize.sh target/release/euston target/release/euston
       - name: Build the packages
         run: |
           flags=(--binary target/release/euston --max-glibc 2.28)

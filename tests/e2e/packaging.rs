@@ -258,3 +258,21 @@ fn bad_arguments_are_rejected_before_anything_is_written() {
         assert!(!dir.path().join("out").exists());
     }
 }
+
+#[test]
+fn only_a_binary_with_relocations_is_optimised() {
+    let dir = tempfile::tempdir().unwrap();
+    let unsuitable = if cfg!(target_arch = "x86_64") {
+        "lacks symbols or relocations"
+    } else {
+        "not a program for x86-64"
+    };
+    for (binary, message) in [("none", "is not a file"), ("/bin/true", unsuitable)] {
+        refused(
+            dir.path(),
+            &format!(r#""$REPO/cli/packaging/optimize.sh" {binary} out"#),
+            message,
+        );
+        assert!(!dir.path().join("out").exists());
+    }
+}
