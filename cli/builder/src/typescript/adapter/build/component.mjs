@@ -1,5 +1,5 @@
 // Turns a bundle into a component. It runs as a process of its own, because the engine's output goes to its standard output.
-// The arguments are the toolchain's directory and the mode. The working directory has app.js and wit/, and gets app.wasm.
+// The arguments are the toolchain's directory, the mode, and the interfaces to omit. The working directory has app.js and wit/, and gets app.wasm.
 
 import { randomUUID } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
@@ -10,8 +10,10 @@ import { editBindings } from "./bindings.mjs";
 import { digest } from "./install.mjs";
 import { nestComponents } from "./nest.mjs";
 import { addHooks, HOOK_BINDINGS } from "./process/hooks.mjs";
+import { stubsOf } from "./stubs.mjs";
 
-const [toolchain, mode, directory] = [process.argv[2], process.argv[3], process.cwd()];
+const [toolchain, mode, ...omitted] = process.argv.slice(2);
+const directory = process.cwd();
 const cache = join(toolchain, "cache");
 const { default: load } = await import(pathToFileURL(join(toolchain, "import.mjs")).href);
 // ComponentizeJS reads the WIT files through this shim, which has no directories by default.
@@ -39,6 +41,10 @@ splicer.spliceBindings = (/** @type {Buffer} */ original, /** @type {unknown[]} 
   const result = cached(engine, () => spliceBindings(engine, ...args));
   return { ...result, jsBindings: editBindings(result.jsBindings) + (mode === "process" ? HOOK_BINDINGS : "") };
 };
+
+const wasmTools = await load("./node_modules/@bytecodealliance/jco-transpile/dist/wasm-tools-component.js");
+const { componentNew, parse } = wasmTools.tools;
+wasmTools.tools.componentNew = (/** @type {Uint8Array} */ engine, /** @type {unknown[]} */ adapters) => componentNew(engine, [...adapters, ...stubsOf(engine, omitted).map(({ name, text }) => [name, parse(text)])]);
 
 try {
   // The snapshot tool keeps the compiled engine in this cache. The portable baseline interpreter is faster than the default one.

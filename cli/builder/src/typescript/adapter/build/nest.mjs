@@ -37,7 +37,7 @@ function sized(bytes, offset) {
 }
 
 /** The pinned tools write each import and export, always of an instance, as a section of its own. @param {Buffer} component */
-function* sectionsOf(component) {
+export function* sectionsOf(component) {
   for (let offset = PREAMBLE_BYTES; offset < component.length; ) {
     const [id, { body, end }] = [component[offset], sized(component, offset + 1)];
     const name = id === SECTION.import || id === SECTION.export ? sized(body, 2) : undefined;

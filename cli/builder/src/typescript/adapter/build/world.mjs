@@ -40,11 +40,12 @@ export function writeWit(directory, toolchain, used, mode) {
 
 /**
  * Writes app.wasm into the directory, which has wit/, unless there is a problem. The report is what the source has printed as such.
- * @param {string} directory @param {string} toolchain @param {string} source @param {Mode} mode @returns {{ report: any, problem?: string }}
+ * @param {string} directory @param {string} toolchain @param {string} source @param {Mode} mode
+ * @param {string[]} [omitted] Interfaces of the world that the component must not import. @returns {{ report: any, problem?: string }}
  */
-export function componentize(directory, toolchain, source, mode) {
+export function componentize(directory, toolchain, source, mode, omitted = []) {
   writeFileSync(join(directory, "app.js"), source);
-  const args = [join(ADAPTER, "build/component.mjs"), toolchain, mode];
+  const args = [join(ADAPTER, "build/component.mjs"), toolchain, mode, ...omitted];
   const { status, stdout, stderr, error } = spawnSync(process.execPath, args, { cwd: directory, encoding: "utf8", timeout: RUN_MILLISECONDS, maxBuffer: 1 << 28 });
   const line = /^euston-report:(.*)$/m.exec(stdout)?.[1];
   return { report: line && JSON.parse(line), problem: status === 0 ? undefined : (error?.message ?? (stderr.trim() || "the tool was killed")) };

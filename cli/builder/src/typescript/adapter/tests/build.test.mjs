@@ -14,6 +14,7 @@ import { ignoredFiles } from "../build/dockerignore.mjs";
 import { projectFiles } from "../build/files.mjs";
 import { ADAPTER } from "../build/install.mjs";
 import { rewrite } from "../build/handler/rewrite.mjs";
+import { sectionsOf } from "../build/nest.mjs";
 import { Graph } from "../build/process/graph.mjs";
 import { plan } from "../build/process/plan.mjs";
 
@@ -81,14 +82,26 @@ test("a package is not loaded during the build if it imports a module that must 
   assert.deepEqual(packageLoaders({ code, inputs }, ["node_modules/c.js"]), ["require_a"]);
 });
 
-test("a process's snapshot leaves out the packages that depend on their container, and sockets that it does not use", (context) => {
+function componentOf(directory) {
+  const sections = (bytes, wanted) => [...sectionsOf(bytes)].filter(({ id }) => id === wanted);
+  const largest = (bytes, id) => sections(bytes, id).sort((a, b) => b.body.length - a.body.length)[0].body;
+  const component = readFileSync(join(directory, ".euston/build/app.wasm"));
+  const engine = new WebAssembly.Module(largest(largest(component, 4), 1));
+  return { imports: sections(component, 10).map(({ name }) => name).join(), engineImports: WebAssembly.Module.imports(engine) };
+}
+
+test("a process's snapshot leaves out the packages that depend on their container, and shares its engine whatever it imports", (context) => {
   const packages = { pure: "new Date(0), process.env.UNSET, () => require('./deep')", random: "Promise.resolve().then(Math.random)", time: "new Date()", variable: "process.env.KEY", writer: "process.env.A = 1" };
   const files = Object.fromEntries(Object.entries(packages).map(([name, code]) => [`node_modules/${name}/index.js`, code]));
   const cwd = project(context, { ...files, "node_modules/pure/deep.js": `"use strict"; ${"[".repeat(100)}${"]".repeat(100)}`, "node_modules/all/index.js": Object.keys(packages).map((name) => `require("${name}");`).join(""), "app.js": 'import "all";' });
   const env = { ...process.env, EUSTON_MODE: "process", EUSTON_VARIABLES: "KEY" };
   const { stderr } = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.js"], { cwd, env, encoding: "utf8", timeout: 600_000 });
   assert.match(stderr, /build: time uses the time, variable uses the variable KEY, writer uses the variable A, .*random uses randomness\n$/);
-  assert.ok(!readFileSync(join(cwd, ".euston/build/app.wasm")).includes("wasi:sockets/tcp@0.2.12"));
+  const worker = project(context, { "app.js": 'import "node:tls";' });
+  spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.js"], { cwd: worker, env: { ...env, EUSTON_WORKER: "1" }, timeout: 600_000 });
+  const built = [cwd, worker].map(componentOf);
+  assert.deepEqual(built.map(({ imports }) => imports.match(/sockets\/tcp@|process\/(server|tls)/g)), [["process/server"], ["process/tls", "sockets/tcp@"]]);
+  assert.deepEqual(built[0].engineImports, built[1].engineImports);
   const again = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.js"], { cwd, env: { ...env, EUSTON_VARIABLES: "KEY,UNREAD" }, encoding: "utf8", timeout: 600_000 });
   assert.equal(again.stderr, "", "a variable that no package reads needs no new snapshot");
   for (const name of [".dockerignore", "local.js"]) writeFileSync(join(cwd, name), "local.js");

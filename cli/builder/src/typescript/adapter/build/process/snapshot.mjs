@@ -21,12 +21,15 @@ export const NO_READS = { names: [], patterns: [] };
 /** jco-std's versions of Node.js's modules, which the adapter imports as `#std/FILE`. The package exports only some of its files. */
 const STANDARD_MODULES = "node_modules/@bytecodealliance/jco-std/dist/wasi/0.2.x/node/24.x.x";
 
-/**
- * Each set of imports is a different engine for a cluster to compile, so only those that change how a pod runs are optional.
- * @param {string} name @param {Settings} settings
- */
-function isOmitted(name, { hasSockets, hasServer, interfaces }) {
-  return !interfaces.includes(name) && ((!hasSockets && /^(wasi:sockets|euston:process\/tls)/.test(name)) || (!hasServer && name.startsWith("euston:process/server")));
+/** The engine always has these bindings. A component imports them only if it needs them, because they change how a pod runs. */
+const SERVER = ["euston:process/server@0.1.0"];
+const SOCKETS = ["euston:process/tls@0.1.0", ...["instance-network", "ip-name-lookup", "network", "tcp", "tcp-create-socket"].map((name) => `wasi:sockets/${name}@0.2.12`)];
+
+/** @param {Settings} settings */
+function omittedInterfaces({ hasSockets, hasServer, interfaces }) {
+  // The interfaces of wasi:sockets use each other's resources.
+  const usesSockets = hasSockets || interfaces.some((name) => name.startsWith("wasi:sockets/"));
+  return [...(usesSockets ? [] : SOCKETS), ...(hasServer ? [] : SERVER)].filter((name) => !interfaces.includes(name));
 }
 
 /** @param {string} toolchain @param {Settings} settings @returns {import("esbuild").Plugin} */
@@ -39,7 +42,7 @@ function plugin(toolchain, settings) {
       build.onLoad({ filter: /\/jco-std\/.*\/stream\/scheduler\.js$/ }, () => ({ contents: 'export { nextTick } from "./process/tasks.ts";', resolveDir: ADAPTER }));
       build.onResolve({ filter: /^[^./#]/ }, ({ path, importer, kind, resolveDir, pluginData }) => {
         if (pluginData === "plain") return undefined;
-        if (isOmitted(path, settings)) return { path, namespace: "inline", pluginData: "module.exports = {};" };
+        if (omittedInterfaces(settings).includes(path)) return { path, namespace: "inline", pluginData: "module.exports = {};" };
         if (path === "euston:engine" || INTERFACE.test(path)) return { path, external: true };
         if (path === "abort-controller") return { path, namespace: "inline", pluginData: ABORT_CONTROLLER };
         const builtin = builtinSource(path, "process");
@@ -87,7 +90,7 @@ async function bundleRuntime(esbuild, toolchain, settings) {
     write: false,
     logLevel: "silent",
   });
-  return { code: outputFiles[0].text, interfaces: [...new Set(metafile.outputs["app.js"].imports.map(({ path }) => path).filter((path) => INTERFACE.test(path)))].sort() };
+  return { code: outputFiles[0].text, interfaces: metafile.outputs["app.js"].imports.map(({ path }) => path).filter((path) => INTERFACE.test(path)) };
 }
 
 /** A module with a `Library` of process/positions.ts for each file. @param {import("./graph.mjs").Graph} graph @param {string[]} paths */
@@ -111,13 +114,13 @@ function librarySource(graph, paths) {
  */
 export async function snapshot(directory, toolchain, esbuild, graph, paths, settings) {
   const runtime = await bundleRuntime(esbuild, toolchain, settings);
-  writeWit(join(directory, "wit"), toolchain, runtime.interfaces, "process");
+  writeWit(join(directory, "wit"), toolchain, [...new Set([...runtime.interfaces, ...SOCKETS, ...SERVER])].sort(), "process");
   // In a file of their own, packages do not see the runtime's variables.
   writeFileSync(join(directory, "libraries.js"), librarySource(graph, paths));
   /** @param {string[]} [deferred] */
   const run = (deferred) => {
     const footer = `import eustonLibraries from "./libraries.js"; function eustonSettings() { return ${JSON.stringify({ ...settings, deferred })}; }\n`;
-    return componentize(directory, toolchain, runtime.code + footer, "process");
+    return componentize(directory, toolchain, runtime.code + footer, "process", omittedInterfaces(settings));
   };
 
   /** @type {{ deferred: string[], reasons: string[], reads: Reads } | undefined} */
