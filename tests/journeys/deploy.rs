@@ -1,6 +1,7 @@
 //! `euston deploy` and `euston app`.
 
 use std::process::{Child, Command, Output, Stdio};
+use std::time::Duration;
 
 use euston_tests::wait::until;
 use serde_json::Value;
@@ -96,4 +97,19 @@ async fn a_rollback_returns_to_the_previous_code_and_variables() {
         body.contains("Hello, one!").then_some(()).ok_or(body)
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_deployment_fails_if_its_application_is_deleted_before_the_url_is_verified() {
+    // Without a gateway, the command waits some seconds for the domain.
+    let cluster = Cluster::start(&["--ingress-http", "off", "--ingress-https", "off"]);
+    let (client, port) = (cluster.client().await, free_node_port());
+    let line = format!("deploy hello.wasm --domain hello.localhost --node-port {port}");
+    let deploying = spawn(&cluster, &line);
+    let url = format!("http://127.0.0.1:{port}/");
+    until("it serves", || get_once(&url)).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let delete = http::Request::delete(DEPLOYMENT).body(Vec::new()).unwrap();
+    client.request_text(delete).await.unwrap();
+    assert_fails(&finish(deploying, &line), "Deployment hello was deleted");
 }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use indicatif::ProgressBar;
 use serde::Serialize;
 use serde_json::Value;
@@ -177,6 +177,15 @@ pub(super) async fn run(
         };
         let (url, domains) = urls(target, plan, &service, &mut warnings).await?;
         Box::pin(workers::wait(target, &workload, &spinner)).await?;
+        // Verifying a URL that has stopped responding gives only a warning.
+        if url.is_some()
+            && let Ok(current) = target.get(rollout.kind, &plan.name).await
+        {
+            let metadata = &current["metadata"];
+            let exists = metadata["uid"] == workload["metadata"]["uid"]
+                && metadata["deletionTimestamp"].is_null();
+            ensure!(exists, "{} {} was deleted", rollout.kind, plan.name);
+        }
         Ok(Deployed {
             kind: plan.workload.kind(),
             name: plan.name.clone(),
