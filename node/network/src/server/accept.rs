@@ -23,7 +23,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 const GRACE: Duration = Duration::from_millis(500);
 /// The least time between two searches for idle connections, which visit all.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
-/// The most connections that one search closes. Other requests wait behind that work.
+/// How long the connections that a search has found may be closed without a new one.
+const SWEEP_AGE_MAX: Duration = Duration::from_secs(1);
+/// The most connections that are closed at once. Other requests wait behind that work.
 const EVICTIONS_MAX: usize = 128;
 /// At the gateway, a client leaves one connection of a Service's share for each this many that it has.
 const CLIENT_MULTIPLE: usize = 7;
@@ -47,6 +49,8 @@ struct State {
     unassigned: BTreeMap<u64, (Arc<Shared>, Instant)>,
     assigned: AHashMap<Holder, AHashMap<u64, Assigned>>,
     swept: Option<Instant>,
+    /// What the last search found: since when each was idle, and its ID. The longest idle is last.
+    evictable: Vec<(Instant, u64, Holder)>,
 }
 
 struct Assigned {
@@ -134,8 +138,9 @@ impl ConnectionLimit {
         if let Some(holder) = holder {
             return self.assign(state, holder, id, connection).then_some(id);
         }
-        if state.unassigned.len() >= self.unassigned_max.min(self.pools[0].free()) {
-            self.sweep(state);
+        let room = |state: &State| (state.unassigned.len() < self.pools[0].free()).then_some(());
+        if state.unassigned.len() >= self.unassigned_max || self.evict_until(state, room).is_none()
+        {
             let oldest = state
                 .unassigned
                 .first_entry()
@@ -159,10 +164,7 @@ impl ConnectionLimit {
                 state.assigned.get(holder).map_or(0, |all| all.len()),
             )
         };
-        let Some(permits) = acquire(state).or_else(|| {
-            self.sweep(state);
-            acquire(state)
-        }) else {
+        let Some(permits) = self.evict_until(state, acquire) else {
             return false;
         };
         let assigned = Assigned {
@@ -188,7 +190,32 @@ impl ConnectionLimit {
         Some([own?, node?])
     }
 
-    /// Closes the connections that have been idle longest, among those of holders that have used their share.
+    /// Whether another connection to a Service's port would have to replace one.
+    pub(crate) fn is_full_for(&self, service: &Tenant) -> bool {
+        self.acquire(&(service.clone(), None), 0).is_none()
+    }
+
+    /// Closes idle connections until `attempt` succeeds.
+    fn evict_until<T>(
+        &self,
+        state: &mut State,
+        attempt: impl Fn(&State) -> Option<T>,
+    ) -> Option<T> {
+        for _ in 0..EVICTIONS_MAX {
+            if let Some(room) = attempt(state) {
+                return Some(room);
+            }
+            if state.evictable.is_empty()
+                || state.swept.is_some_and(|at| at.elapsed() > SWEEP_AGE_MAX)
+            {
+                self.sweep(state);
+            }
+            state.take_idle()?.evict.abort();
+        }
+        attempt(state)
+    }
+
+    /// Finds the connections that have been idle longest, among those of holders that have used their share.
     fn sweep(&self, state: &mut State) {
         let now = Instant::now();
         if state
@@ -213,20 +240,28 @@ impl ConnectionLimit {
             }
         }
         idle.sort_unstable_by_key(|(since, id, _)| (*since, *id));
-        for (_, id, holder) in idle.iter().take(
-            self.max
-                .div_ceil(16)
-                .min(idle.len().div_ceil(2))
-                .min(EVICTIONS_MAX),
-        ) {
-            if let Some(connection) = state.remove(Some(holder), *id) {
-                connection.evict.abort();
-            }
-        }
+        idle.truncate(self.max.div_ceil(16).min(idle.len().div_ceil(2)));
+        idle.reverse();
+        state.evictable = idle;
     }
 }
 
 impl State {
+    /// Removes the next evictable connection that has had no request since the search.
+    fn take_idle(&mut self) -> Option<Arc<Shared>> {
+        loop {
+            let (since, id, holder) = self.evictable.pop()?;
+            let assigned = self.assigned.get(&holder).and_then(|all| all.get(&id));
+            let is_unused = assigned.is_some_and(|assigned| {
+                let activity = assigned.connection.activity.lock();
+                activity.requests == 0 && activity.idle_since == since
+            });
+            if is_unused {
+                return self.remove(Some(&holder), id);
+            }
+        }
+    }
+
     fn remove(&mut self, holder: Option<&Holder>, id: u64) -> Option<Arc<Shared>> {
         let Some(holder) = holder else {
             return Some(self.unassigned.remove(&id)?.0);
@@ -338,5 +373,20 @@ mod tests {
             3
         );
         assert!(streams.iter().all(|busy| !busy.0.shared.evict.is_aborted()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_connection_replaces_one_that_is_still_idle() {
+        let limit = ConnectionLimit::new(1000, &Host::new(40));
+        let mut slots = Vec::new();
+        while !limit.is_full_for(&Tenant::namespace("web")) {
+            slots.extend(admit(&limit, Some("web")).await);
+        }
+        slots.extend(admit(&limit, Some("web")).await);
+        let _request = slots[1].busy();
+        drop(slots[2].busy());
+        slots.extend(admit(&limit, Some("web")).await);
+        let closed = (0..slots.len()).filter(|index| slots[*index].shared.evict.is_aborted());
+        assert_eq!(Vec::from_iter(closed), [0, 3]);
     }
 }
