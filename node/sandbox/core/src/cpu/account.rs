@@ -1,7 +1,7 @@
 //! A container's CPU time: what it has used, and when its guests may run.
 
 use super::budget::Budget;
-use super::class::{Class, Classifier, Sample};
+use super::class::{Class, Classifier, Sample, set};
 use super::file_calls::FileCalls;
 use super::namespace::Namespace;
 use super::rounds::{Quota, Wait, Work};
@@ -111,7 +111,7 @@ impl CpuAccount {
 
     /// Whether its guests belong on the low-priority threads.
     pub(super) fn has_low_priority(&self) -> bool {
-        let classifier = self.deciding_classifier();
+        let classifier = self.namespace.priority_classifier(&self.classifier);
         let is_low = |class| match class {
             Class::Light => false,
             Class::Busy => {
@@ -131,16 +131,9 @@ impl CpuAccount {
         }
     }
 
-    fn deciding_classifier(&self) -> &Classifier {
-        match self.classifier.class() {
-            Class::Light => &self.namespace.light,
-            _ => &self.classifier,
-        }
-    }
-
     /// What work on the request threads must wait for, if anything.
     pub(super) fn enter_round(&self, work: Work) -> Option<Wait> {
-        if self.deciding_classifier().class() == Class::Light {
+        if self.namespace.skips_rounds(&self.classifier) {
             return None;
         }
         self.lanes.rounds.enter(&self.quota, work)
@@ -169,14 +162,12 @@ impl CpuAccount {
         let nanos = u64::try_from(sample.used.as_nanos()).unwrap_or(u64::MAX);
         self.used_nanos.fetch_add(nanos, Ordering::Relaxed);
         let has_neighbours = self.lanes.contention.record(self.share.id(), now);
-        if self.has_neighbours.load(Ordering::Relaxed) != has_neighbours {
-            self.has_neighbours.store(has_neighbours, Ordering::Relaxed);
-        }
+        set(&self.has_neighbours, has_neighbours);
         self.with_budget(|budget| budget.charge(now, sample.used));
         sample.is_contended |= has_neighbours;
         let overhead = Duration::ZERO;
-        let own = self.classifier.record(now, Sample { overhead, ..sample });
-        let class = self.namespace.record(now, own, sample);
+        self.classifier.record(now, Sample { overhead, ..sample });
+        let class = self.namespace.charge(now, &self.classifier, sample);
         if class != Class::Light {
             self.share
                 .divide(|| self.namespace.count_active(now, &self.seen));

@@ -11,6 +11,8 @@ const RATE: u32 = 10;
 const BURST: Duration = Duration::from_millis(10);
 /// The same for [`Classifier::is_sustained`]. The requests that accumulate during a stall must not exceed it.
 const SUSTAINED_BURST: Duration = Duration::from_millis(100);
+/// The CPU time after which [`Classifier::mostly_computes`] follows a change in the kind of work.
+const KIND_MEMORY: Duration = Duration::from_millis(4);
 /// The credit for computations also accrues at one CPU second per this many seconds of short requests. An interpreter's occasional
 /// start or garbage collection then does not move its whole server to other threads.
 const SHORT_RATE: u32 = 4;
@@ -46,6 +48,7 @@ pub(super) struct Sample {
 pub(super) struct Classifier {
     class: AtomicU8,
     is_sustained: AtomicBool,
+    mostly_computes: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -54,6 +57,8 @@ struct State {
     all: Credit,
     sustained: Credit,
     computations: Credit,
+    /// The recent CPU time of computations, less that of short requests.
+    computed: Duration,
     /// When the credits were last updated.
     at: Instant,
     contended_at: Option<Instant>,
@@ -87,15 +92,24 @@ impl Credit {
     }
 }
 
+/// Writes a flag only if it changes, because other threads read its cache line.
+pub(super) fn set(flag: &AtomicBool, value: bool) {
+    if flag.load(Ordering::Relaxed) != value {
+        flag.store(value, Ordering::Relaxed);
+    }
+}
+
 impl Classifier {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             class: AtomicU8::new(Class::Light as u8),
             is_sustained: AtomicBool::new(false),
+            mostly_computes: AtomicBool::new(false),
             state: Mutex::new(State {
                 all: Credit::full(BURST),
                 sustained: Credit::full(SUSTAINED_BURST),
                 computations: Credit::full(BURST),
+                computed: Duration::ZERO,
                 at: now,
                 contended_at: None,
             }),
@@ -113,6 +127,11 @@ impl Classifier {
         self.is_sustained.load(Ordering::Relaxed)
     }
 
+    /// Whether computations took most of its recent CPU time, however little that was.
+    pub(super) fn mostly_computes(&self) -> bool {
+        self.mostly_computes.load(Ordering::Relaxed)
+    }
+
     /// Records a slice that ended at `now`, and returns the new class. The default sample only lets time pass.
     pub(super) fn record(&self, now: Instant, sample: Sample) -> Class {
         let state = &mut *self.state.lock();
@@ -128,11 +147,13 @@ impl Classifier {
             .all
             .update(earned, sample.used + sample.overhead, is_contended);
         state.sustained.update(earned, sample.used, is_contended);
-        if self.is_sustained() != state.sustained.is_exceeded {
-            self.is_sustained
-                .store(state.sustained.is_exceeded, Ordering::Relaxed);
-        }
-        let earned = earned + (sample.used - computed) / SHORT_RATE;
+        set(&self.is_sustained, state.sustained.is_exceeded);
+        let short = sample.used - computed;
+        state.computed = (state.computed + computed)
+            .saturating_sub(short)
+            .min(KIND_MEMORY * 2);
+        set(&self.mostly_computes, state.computed > KIND_MEMORY);
+        let earned = earned + short / SHORT_RATE;
         state.computations.update(earned, computed, is_contended);
         let class = match (state.computations.is_exceeded, state.all.is_exceeded) {
             (true, _) => Class::Computing,

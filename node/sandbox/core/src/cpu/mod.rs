@@ -25,5 +25,6 @@ pub(crate) mod start;
 pub(crate) mod task;
 pub(crate) mod threads;
 pub(crate) mod ticker;
+mod usage;
 
 pub(crate) use start::StartPermit;
