@@ -9,11 +9,12 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from threading import Thread
 from urllib.request import urlopen
 
-from measure import memory_mib, run
+from measure import memory_mib, run, until
 from run import PATH, PROJECTS, Cluster
 from servers import absolute, euston_server, scratch_directory
 
@@ -38,14 +39,15 @@ def build(euston: Path, name: str, directory: Path) -> Path:
 
 
 @contextmanager
-def creation_times(cluster: Cluster) -> Iterator[dict[str, float]]:
-    """Yields a dictionary that gets the time at which each Deployment appears."""
+def state_times(cluster: Cluster) -> Iterator[dict[str, float]]:
+    """Yields a dictionary that gets the time at which each Deployment appears, as `NAME`, and at which it is Ready, as `NAME 1`."""
     times: dict[str, float] = {}
-    with subprocess.Popen(["kubectl", "--kubeconfig", cluster.kubeconfig, "get", "deployments", "--watch", "-oname"], stdout=subprocess.PIPE, text=True) as watch:
+    output = r'-ojsonpath={.metadata.name} {.status.readyReplicas}{"\n"}'
+    with subprocess.Popen(["kubectl", "--kubeconfig", cluster.kubeconfig, "get", "deployments", "--watch", output], stdout=subprocess.PIPE, text=True) as watch:
 
         def record() -> None:
             for line in watch.stdout or []:
-                times.setdefault(line.strip().rpartition("/")[2], time.monotonic())
+                times.setdefault(line.strip(), time.monotonic())
 
         reader = Thread(target=record)
         reader.start()
@@ -56,8 +58,8 @@ def creation_times(cluster: Cluster) -> Iterator[dict[str, float]]:
             reader.join()
 
 
-def serve(cluster: Cluster, project: Path, number: int) -> tuple[float, float]:
-    """Deploys a variant with its own digest, and so its own snapshot. Returns the times before the push and when it is Ready."""
+def serve(cluster: Cluster, project: Path, number: int) -> float:
+    """Deploys a variant with its own digest, and so its own snapshot. Returns the seconds that the command took."""
     program = project / ".euston/build/app.wasm"
     original = program.rename(project / ".euston/original.wasm")
     try:
@@ -65,13 +67,13 @@ def serve(cluster: Cluster, project: Path, number: int) -> tuple[float, float]:
         program.write_bytes(original.read_bytes() + bytes([0, 5, 0]) + number.to_bytes(4, "little"))
         began = time.monotonic()
         port = replace(cluster, project=project).deploy("--no-build", f"--name={project.name}-{number}")
-        ready = time.monotonic()
+        seconds = time.monotonic() - began
     finally:
         original.replace(program)
     for _ in range(5):
         with urlopen(f"http://127.0.0.1:{port}{APPLICATIONS[project.name][3]}", timeout=60) as response:
             response.read()
-    return began, ready
+    return seconds
 
 
 def main() -> None:
@@ -82,11 +84,12 @@ def main() -> None:
     options = parser.parse_args()
     with scratch_directory() as scratch:
         projects = [build(options.euston, name, options.builds or scratch) for name in APPLICATIONS]
-        with euston_server(options.euston, scratch) as cluster, creation_times(cluster) as created:
+        with euston_server(options.euston, scratch) as cluster, state_times(cluster) as times:
             print(f"memory without applications: {memory_mib(cluster.pid):.0f} MiB")
             for number, project in enumerate(itertools.islice(itertools.cycle(projects), options.applications)):
-                name, (began, ready) = f"{project.name}-{number}", serve(cluster, project, number)
-                print(f"{name}: {ready - created[name]:.2f} s from its creation, {ready - began:.2f} s with the push", flush=True)
+                name, seconds = f"{project.name}-{number}", serve(cluster, project, number)
+                until("the watch shows it Ready", partial(times.__contains__, f"{name} 1"), 0.01)
+                print(f"{name}: {times[f'{name} 1'] - times[name]:.2f} s until Ready, {seconds:.2f} s for the command", flush=True)
             time.sleep(SETTLE_SECONDS)
             print(f"memory with {options.applications}: {memory_mib(cluster.pid):.0f} MiB")
 
