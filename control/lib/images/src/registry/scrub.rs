@@ -39,6 +39,8 @@ async fn pass(index: &Index, copies: &Arc<Copies>) -> Result<(), String> {
     for digest in references.map_err(|e| index_sentence(&e))? {
         let size = match copies.blobs.open_blob(&digest).await {
             Ok(Some((_, size))) => size,
+            // Its image was deleted after the pass began.
+            Ok(None) if !copies.referenced().contains(&digest) => 0,
             Ok(None) => {
                 // Replaces an unreadable file. If this fails, `maintenance` reports and retries a missing one.
                 let _ = copies.bring(digest).await;

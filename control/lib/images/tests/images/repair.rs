@@ -9,7 +9,7 @@ use euston_images::{Digest, ImageClient, Limits};
 use http::StatusCode;
 use tokio::io::AsyncReadExt;
 
-use crate::support::{Cluster, Fault, get, head, manifest, push, until};
+use crate::support::{Cluster, Fault, delete, get, head, manifest, push, until};
 
 const LAYER: &[u8] = b"\0asm\x01\0\0\0";
 /// Other bytes of the same length, a truncated file, and an empty one.
@@ -209,6 +209,33 @@ async fn an_unknown_blob_stays_for_the_grace_period_whatever_its_date() {
         !files.iter().any(|file| file.exists())
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scrub_does_not_fetch_the_blobs_that_were_deleted_during_its_pass() {
+    let limits = Limits {
+        grace: Duration::from_secs(10),
+        scrub_every: Duration::from_secs(20),
+        ..limits()
+    };
+    let cluster = Cluster::start(2, limits).await;
+    let layers = Vec::from_iter((0..10).map(|number| number.to_string()));
+    for layer in &layers {
+        push(cluster.router(0), "app", layer, layer.as_bytes()).await;
+    }
+    // The first pass has begun, and takes 15 ms for each blob.
+    tokio::time::sleep(limits.scrub_every + Duration::from_millis(5)).await;
+    for layer in layers.iter().map(String::as_bytes) {
+        let blob = format!("/v2/app/blobs/{}", Digest::of(layer));
+        assert_eq!(cluster.send(1, head(&blob)).await.status, StatusCode::OK);
+        let image = Digest::of(manifest(layer).to_string().as_bytes());
+        let request = delete(&format!("/v2/app/manifests/{image}"));
+        assert_eq!(cluster.send(0, request).await.status, StatusCode::ACCEPTED);
+    }
+    tokio::time::sleep(limits.grace / 2).await;
+    for layer in &layers {
+        assert_eq!(cluster.copies(&Digest::of(layer.as_bytes())), 1, "{layer}");
+    }
 }
 
 #[tokio::test]
