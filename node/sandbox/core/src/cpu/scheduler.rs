@@ -94,6 +94,14 @@ pub(crate) struct Ticket {
     resumed: Option<Instant>,
 }
 
+impl Ticket {
+    /// The caller must hold no lock. The woken thread can preempt this one, which may then wait long for a CPU at its low priority.
+    fn wake(&self) {
+        let waker = self.state.lock().1.clone();
+        waker.wake();
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Waiting,
@@ -159,29 +167,32 @@ impl FairScheduler {
         used: Duration,
         again: Option<(&Waker, Option<Instant>)>,
     ) -> Option<Arc<Ticket>> {
-        let order = &mut *self.0.lock();
+        let mut order = self.0.lock();
         order.end(share, used);
         let ticket = again.map(|(waker, resumed)| order.queue(share, waker, resumed));
         let next = order.release();
+        drop(order);
         // A guest that is next again wakes itself.
         if let Some(next) = next
             && ticket
                 .as_ref()
                 .is_none_or(|ticket| !Arc::ptr_eq(ticket, &next))
         {
-            next.state.lock().1.wake_by_ref();
+            next.wake();
         }
         ticket
     }
 
     /// Cancels a ticket, and passes on its turn if it was granted.
     pub(crate) fn leave(&self, ticket: &Ticket) {
-        let order = &mut *self.0.lock();
+        let mut order = self.0.lock();
         let before = std::mem::replace(&mut ticket.state.lock().0, State::Left);
         if before == State::Granted {
             order.end(&ticket.share, Duration::ZERO);
-            if let Some(next) = order.release() {
-                next.state.lock().1.wake_by_ref();
+            let next = order.release();
+            drop(order);
+            if let Some(next) = next {
+                next.wake();
             }
         }
     }
@@ -377,6 +388,23 @@ mod tests {
         assert!(turns.ask(&a, waker).is_none(), "the thread is free again");
         let order = turns.0.lock();
         assert!(order.first.is_empty() && order.waiting.is_empty() && order.free == 0);
+    }
+
+    #[test]
+    fn the_next_guest_is_woken_outside_the_lock() {
+        struct Observer(Arc<FairScheduler>, Mutex<Vec<bool>>);
+        impl std::task::Wake for Observer {
+            fn wake(self: Arc<Self>) {
+                self.1.lock().push(self.0.0.is_locked());
+            }
+        }
+        let (turns, share) = (Arc::new(FairScheduler::new(1)), Arc::new(Share::new(None)));
+        let observer = Arc::new(Observer(Arc::clone(&turns), Mutex::default()));
+        let waker = Waker::from(Arc::clone(&observer));
+        let [_, second, _] = [(); 3].map(|()| turns.ask(&share, &waker));
+        turns.ran(&share, EXPECTED, None);
+        turns.leave(&second.unwrap());
+        assert_eq!(*observer.1.lock(), [false; 2]);
     }
 
     #[test]
