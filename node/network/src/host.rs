@@ -18,9 +18,6 @@ const LOOKUP_WAIT: Duration = Duration::from_secs(10);
 pub(crate) struct Host {
     /// For clients' connections, node ports and external sockets.
     pub(crate) descriptors: Pool,
-    descriptors_max: usize,
-    /// Counts the node ports that wait before they accept more connections.
-    pub(crate) paced_ports: Pool,
     lookups: Pool,
     relay: Relay,
 }
@@ -37,16 +34,9 @@ impl Host {
     pub(crate) fn new(descriptors: usize) -> Self {
         Self {
             descriptors: Pool::new(descriptors),
-            descriptors_max: descriptors,
-            paced_ports: Pool::new(descriptors),
             lookups: Pool::new(LOOKUPS_MAX),
             relay: Relay::current(),
         }
-    }
-
-    /// Whether another namespace has a port or a connection.
-    pub(crate) fn has_neighbours(&self, tenant: &Tenant) -> bool {
-        self.descriptors.free() + self.descriptors.held(tenant).0 < self.descriptors_max
     }
 
     /// Counts one socket.

@@ -5,7 +5,6 @@
 //! Other guests that listen on sockets get the connection itself.
 
 mod connection;
-mod pacer;
 
 use crate::body::{Body, plain};
 use crate::listeners::SocketKey;
@@ -20,7 +19,6 @@ use futures::future::Abortable;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use pacer::Pacer;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
@@ -314,11 +312,11 @@ async fn accept_loop(
     connections: TaskTracker,
 ) {
     let accept = async {
-        let (mut pacer, host) = (Pacer::default(), port.net.host());
         loop {
             let (stream, peer) = server::accept(&listener).await;
-            let service = tenant(&port.net, (port.at, port.purpose));
-            let (slot, evicted) = limit.admit(Some(service.clone())).await;
+            let (slot, evicted) = limit
+                .admit(Some(tenant(&port.net, (port.at, port.purpose))))
+                .await;
             // Polling a token locks it, so each connection has its own.
             let (port, close) = (port.clone(), close.child_token());
             let serving = async move {
@@ -328,9 +326,6 @@ async fn accept_loop(
                 }
             };
             connections.spawn(Abortable::new(serving, evicted));
-            pacer
-                .accepted(host, &service, || limit.is_full_for(&service))
-                .await;
         }
     };
     tokio::select! {

@@ -190,11 +190,6 @@ impl ConnectionLimit {
         Some([own?, node?])
     }
 
-    /// Whether another connection to a Service's port would have to replace one.
-    pub(crate) fn is_full_for(&self, service: &Tenant) -> bool {
-        self.acquire(&(service.clone(), None), 0).is_none()
-    }
-
     /// Closes idle connections until `attempt` succeeds.
     fn evict_until<T>(
         &self,
@@ -378,8 +373,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_new_connection_replaces_one_that_is_still_idle() {
         let limit = ConnectionLimit::new(1000, &Host::new(40));
-        let mut slots = Vec::new();
-        while !limit.is_full_for(&Tenant::namespace("web")) {
+        let (holder, mut slots) = ((Tenant::namespace("web"), None), Vec::new());
+        while limit.acquire(&holder, 0).is_some() {
             slots.extend(admit(&limit, Some("web")).await);
         }
         slots.extend(admit(&limit, Some("web")).await);
