@@ -229,7 +229,7 @@ async fn a_scrub_does_not_fetch_the_blobs_that_were_deleted_during_its_pass() {
         let blob = format!("/v2/app/blobs/{}", Digest::of(layer));
         assert_eq!(cluster.send(1, head(&blob)).await.status, StatusCode::OK);
         let image = Digest::of(manifest(layer).to_string().as_bytes());
-        let request = delete(&format!("/v2/app/manifests/{image}"));
+        let request = delete(format!("/v2/app/manifests/{image}"));
         assert_eq!(cluster.send(0, request).await.status, StatusCode::ACCEPTED);
     }
     tokio::time::sleep(limits.grace / 2).await;
