@@ -64,6 +64,8 @@ run_with_tools() {
     export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) + 4))}
     # Without bytecode, each start of a client would compile its libraries again.
     unset PYTHONDONTWRITEBYTECODE
+    # The tests start kubectl thousands of times, and each start would collect garbage several times.
+    export GOGC=800
     PATH=$PATH:$PWD/target/tools/nextest/bin cargo nextest run --profile "$profile" "${targets[@]}" "${@:2}" || status=$?
 }
 

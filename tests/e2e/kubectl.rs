@@ -185,28 +185,26 @@ impl Kubectl {
     }
 }
 
-#[test]
-fn stock_kubectl_does_what_its_users_expect() {
+fn stock_kubectl_does_what_its_users_expect(kubectl: &Kubectl) {
     let cluster = Cluster::start(&[]);
     cluster.push_guests(&["hello", "counter"]);
-    for (i, kubectl) in at_hand().iter().enumerate() {
-        let namespace = format!("v{i}");
-        let object = format!("apiVersion: v1\nkind: Namespace\nmetadata: {{name: {namespace}}}\n");
-        kubectl.expect(
-            &cluster,
-            "default",
-            "apply -f -",
-            &object,
-            (true, "created"),
-        );
-        for (line, input, succeeds, prints) in STEPS {
-            kubectl.expect(&cluster, &namespace, line, input, (*succeeds, prints));
-        }
-        too_large(kubectl, &cluster, &namespace);
-        let delete = format!("delete namespace {namespace} --timeout=50s");
-        kubectl.expect(&cluster, "default", &delete, "", (true, "deleted"));
+    let namespace = "test";
+    let object = format!("apiVersion: v1\nkind: Namespace\nmetadata: {{name: {namespace}}}\n");
+    kubectl.expect(
+        &cluster,
+        "default",
+        "apply -f -",
+        &object,
+        (true, "created"),
+    );
+    for (line, input, succeeds, prints) in STEPS {
+        kubectl.expect(&cluster, namespace, line, input, (*succeeds, prints));
     }
+    too_large(kubectl, &cluster, namespace);
+    let delete = format!("delete namespace {namespace} --timeout=50s");
+    kubectl.expect(&cluster, "default", &delete, "", (true, "deleted"));
 }
+test_with_each_kubectl!(stock_kubectl_does_what_its_users_expect);
 
 fn stock_kubectl_runs_jobs_and_scales(kubectl: &Kubectl) {
     let cluster = Cluster::start(&[]);

@@ -31,8 +31,14 @@ fn refused(dir: &Path, script: &str, message: &str) {
     assert!(stderr.contains(message), "{script}: {stderr}");
 }
 
-#[test]
-fn the_packages_are_complete_and_run_the_shop_and_the_tutorial() {
+mod nightly {
+    #[test]
+    fn the_packages_are_complete_and_run_the_shop_and_the_tutorial() {
+        super::check_packages();
+    }
+}
+
+fn check_packages() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path();
     let tools = "command -v dpkg-deb; command -v readelf; command -v curl; python3 -m pip --version

@@ -25,24 +25,28 @@ fn deployment(name: &str, replicas: u32, pod_spec: &str) -> String {
     )
 }
 
-#[test]
-fn the_rush_hour_example_loses_no_request() {
-    let example = Command::new("python3")
-        .arg(repository().join("wasm-examples/rush_hour.py"))
-        .arg(binary())
-        .args([
-            format!("--api-port={}", free_port()),
-            format!("--agent-port={}", free_port()),
-        ])
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let output = finish(example, "rush_hour.py");
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(
-        output.status.success() && text.contains("and 0 failed."),
-        "{text}"
-    );
+mod nightly {
+    use super::*;
+
+    #[test]
+    fn the_rush_hour_example_loses_no_request() {
+        let example = Command::new("python3")
+            .arg(repository().join("wasm-examples/rush_hour.py"))
+            .arg(binary())
+            .args([
+                format!("--api-port={}", free_port()),
+                format!("--agent-port={}", free_port()),
+            ])
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let output = finish(example, "rush_hour.py");
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(
+            output.status.success() && text.contains("and 0 failed."),
+            "{text}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -28,9 +28,13 @@ fn run(script: &str) {
     assert!(output.status.success(), "{stdout}{stderr}");
 }
 
-#[test]
-fn users_operate_a_cluster_in_a_browser() {
-    run("browser.mjs");
+mod nightly {
+    use super::*;
+
+    #[test]
+    fn users_operate_a_cluster_in_a_browser() {
+        run("browser.mjs");
+    }
 }
 
 #[test]

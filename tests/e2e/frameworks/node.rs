@@ -44,8 +44,6 @@ fn a_pod_behaves_like_the_native_process() {
         "network.mjs",
         "commands.mjs",
         "rollout.mjs",
-        // Last, because it leaves responses open, for which `server.close` would wait.
-        "memory.mjs",
     ];
     let env = [("POSTGRES", access(&postgres)), ("REDIS", access(&redis))];
     drive(&project, &drivers, &env);

@@ -234,11 +234,6 @@ async fn compare_with_native(guest: &str) {
     probe.check_shutdown("ctrl-c", Signal::INT).await;
 }
 
-#[tokio::test]
-async fn a_pod_behaves_like_the_native_program() {
-    compare_with_native("probe.wasm").await;
-}
-
 #[test]
 fn a_workspace_is_recognised_and_deployed_and_keeps_its_files() {
     let Some(project) = Project::application("tokio") else {
@@ -274,13 +269,20 @@ fn a_workspace_is_recognised_and_deployed_and_keeps_its_files() {
 }
 
 mod nightly {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_pod_behaves_like_the_native_program() {
+        compare_with_native("probe.wasm").await;
+    }
+
     #[tokio::test]
     async fn older_crates_behave_the_same() {
-        super::compare_with_native("probe-older.wasm").await;
+        compare_with_native("probe-older.wasm").await;
     }
 
     #[tokio::test]
     async fn the_newest_crates_behave_the_same_with_aws_lc_and_lto() {
-        super::compare_with_native("probe-newest.wasm").await;
+        compare_with_native("probe-newest.wasm").await;
     }
 }

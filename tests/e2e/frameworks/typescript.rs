@@ -146,48 +146,48 @@ async fn check_express(project: &Project, cluster: &Cluster, flags: &[&str]) -> 
     app
 }
 
-#[tokio::test]
-async fn hono_express_and_common_packages_run_unchanged() {
-    let Some(project) = Project::application("typescript") else {
-        return;
-    };
-    let cluster = Cluster::start(&[]);
-    let app = project.deploy(&cluster, &["--node-port", "31841"]);
-    assert!(app.stderr.contains("the variable GREETING (src/index.ts:"));
-    assert!(
-        app.stderr.contains("the list of variables (src/index.ts:"),
-        "{}",
-        app.stderr
-    );
-    assert!(!project.path.join("package-lock.json").exists());
-    app.check(FETCH);
-    let sandbox = body(&app, "/sandbox");
-    check_streams_and_background_work(&project, &app).await;
-    until_body(&app, "/served", |count| count == "3").await;
-    succeed(project.command("node").args(["tokens.mjs", &app.url]));
-    succeed(project.command("node").args(["public-keys.mjs", &app.url]));
-    let shares_nothing = |other: &str| other.split(' ').all(|part| !sandbox.contains(part));
-    until_body(&app, "/sandbox", shares_nothing).await;
-    assert_eq!(body(&app, "/sql/count/interval"), "0");
-    let logged = [
-        "Error: thrown by fetch",
-        &place(&project, "src/index.ts", "thrown by fetch"),
-        "at total (src/prices.ts:2)",
-        "Uncaught Error: never handled",
-        "GET /never: the response is never completed",
-        "A transaction was still open",
-        "A timer was cancelled",
-        "INFO wit: imported",
-    ];
-    check_logs(&project, &cluster, "frameworks", &logged).await;
-    let express = check_express(&project, &cluster, &["--node-port", "31842"]).await;
-    let refusal = "option ca is not supported";
-    express.check(&[("/own-ca", &["-Hx-express: 5"], 200, refusal)]);
-}
-
 /// Each of these builds and compiles a further copy of the engine. The adapter's `check.sh` runs the template's unit test.
 mod nightly {
     use super::*;
+
+    #[tokio::test]
+    async fn hono_express_and_common_packages_run_unchanged() {
+        let Some(project) = Project::application("typescript") else {
+            return;
+        };
+        let cluster = Cluster::start(&[]);
+        let app = project.deploy(&cluster, &["--node-port", "31841"]);
+        assert!(app.stderr.contains("the variable GREETING (src/index.ts:"));
+        assert!(
+            app.stderr.contains("the list of variables (src/index.ts:"),
+            "{}",
+            app.stderr
+        );
+        assert!(!project.path.join("package-lock.json").exists());
+        app.check(FETCH);
+        let sandbox = body(&app, "/sandbox");
+        check_streams_and_background_work(&project, &app).await;
+        until_body(&app, "/served", |count| count == "3").await;
+        succeed(project.command("node").args(["tokens.mjs", &app.url]));
+        succeed(project.command("node").args(["public-keys.mjs", &app.url]));
+        let shares_nothing = |other: &str| other.split(' ').all(|part| !sandbox.contains(part));
+        until_body(&app, "/sandbox", shares_nothing).await;
+        assert_eq!(body(&app, "/sql/count/interval"), "0");
+        let logged = [
+            "Error: thrown by fetch",
+            &place(&project, "src/index.ts", "thrown by fetch"),
+            "at total (src/prices.ts:2)",
+            "Uncaught Error: never handled",
+            "GET /never: the response is never completed",
+            "A transaction was still open",
+            "A timer was cancelled",
+            "INFO wit: imported",
+        ];
+        check_logs(&project, &cluster, "frameworks", &logged).await;
+        let express = check_express(&project, &cluster, &["--node-port", "31842"]).await;
+        let refusal = "option ca is not supported";
+        express.check(&[("/own-ca", &["-Hx-express: 5"], 200, refusal)]);
+    }
 
     #[tokio::test]
     async fn hono_express_and_common_packages_run_as_a_process() {

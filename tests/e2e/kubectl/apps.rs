@@ -46,17 +46,21 @@ fn play(kubectl: &Kubectl, cluster: &Cluster, namespace: &str, steps: &[Step]) {
     }
 }
 
-#[test]
-fn workloads_do_what_conformance_tests_look_for() {
-    let Some(kubectl) = at_hand().pop() else {
-        return;
-    };
-    let cluster = Cluster::start(&["--nodes", "2"]);
-    cluster.push_guests(&["counter", "crasher", "hello", "toolbox"]);
-    std::thread::scope(|scope| {
-        for (namespace, steps) in PARTS {
-            let (kubectl, cluster) = (&kubectl, &cluster);
-            scope.spawn(move || play(kubectl, cluster, namespace, steps));
-        }
-    });
+mod nightly {
+    use super::*;
+
+    #[test]
+    fn workloads_do_what_conformance_tests_look_for() {
+        let Some(kubectl) = at_hand().pop() else {
+            return;
+        };
+        let cluster = Cluster::start(&["--nodes", "2"]);
+        cluster.push_guests(&["counter", "crasher", "hello", "toolbox"]);
+        std::thread::scope(|scope| {
+            for (namespace, steps) in PARTS {
+                let (kubectl, cluster) = (&kubectl, &cluster);
+                scope.spawn(move || play(kubectl, cluster, namespace, steps));
+            }
+        });
+    }
 }

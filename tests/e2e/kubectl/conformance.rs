@@ -161,32 +161,36 @@ const FOLLOWS: &[(&str, bool, &str)] = &[
     ("/comes/data-1", true, "late"),
 ];
 
-#[test]
-fn pods_are_given_what_conformance_tests_look_for() {
-    let Some(kubectl) = at_hand().pop() else {
-        return;
-    };
-    let cluster = Cluster::start(&[]);
-    cluster.push_guests(&["envprint", "toolbox", "crasher"]);
-    let namespace = "conformance";
-    let create = format!("create namespace {namespace}");
-    kubectl.expect(&cluster, "default", &create, "", (true, "created"));
-    kubectl.expect(&cluster, namespace, "apply -f -", PODS, (true, "created"));
-    for (pod, lines) in PRINTED {
-        for line in *lines {
-            let logs = format!("logs {pod}");
-            kubectl.expect(&cluster, namespace, &logs, "", (true, line));
+mod nightly {
+    use super::*;
+
+    #[test]
+    fn pods_are_given_what_conformance_tests_look_for() {
+        let Some(kubectl) = at_hand().pop() else {
+            return;
+        };
+        let cluster = Cluster::start(&[]);
+        cluster.push_guests(&["envprint", "toolbox", "crasher"]);
+        let namespace = "conformance";
+        let create = format!("create namespace {namespace}");
+        kubectl.expect(&cluster, "default", &create, "", (true, "created"));
+        kubectl.expect(&cluster, namespace, "apply -f -", PODS, (true, "created"));
+        for (pod, lines) in PRINTED {
+            for line in *lines {
+                let logs = format!("logs {pod}");
+                kubectl.expect(&cluster, namespace, &logs, "", (true, line));
+            }
         }
-    }
-    let (before, after) = STEPS.split_at(6);
-    for (line, input, succeeds, prints) in before {
-        kubectl.expect(&cluster, namespace, line, input, (*succeeds, prints));
-    }
-    for (file, is_there, says) in FOLLOWS {
-        let read = format!("exec follows -- cat {file}");
-        kubectl.comes(&cluster, namespace, &read, (*is_there, says));
-    }
-    for (line, input, succeeds, prints) in after {
-        kubectl.expect(&cluster, namespace, line, input, (*succeeds, prints));
+        let (before, after) = STEPS.split_at(6);
+        for (line, input, succeeds, prints) in before {
+            kubectl.expect(&cluster, namespace, line, input, (*succeeds, prints));
+        }
+        for (file, is_there, says) in FOLLOWS {
+            let read = format!("exec follows -- cat {file}");
+            kubectl.comes(&cluster, namespace, &read, (*is_there, says));
+        }
+        for (line, input, succeeds, prints) in after {
+            kubectl.expect(&cluster, namespace, line, input, (*succeeds, prints));
+        }
     }
 }

@@ -106,91 +106,98 @@ fn items(array: &Value) -> impl Iterator<Item = &Value> {
     array.as_array().into_iter().flatten()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn prometheus_scrapes_every_metric_of_the_rules_with_the_shipped_role() {
-    let programs = ["prometheus/prometheus", "prometheus/promtool"].map(|path| tool(path, FETCH));
-    let [Some(prometheus), Some(promtool)] = programs else {
-        return;
-    };
-    let Some(site) = Site::start(2, CONFIG).await else {
-        return;
-    };
-    site.kubectl(1, "apply -f -", CLAIM).unwrap();
-    let listen = &format!("{}:9090", site.address(1));
-    let _prometheus = start(&site, Command::new(prometheus), listen).await;
-    site.deploy(&["web"]).await;
-    site.kubectl(1, INGRESS, "").unwrap();
-    let _load = load(&site, &["/", "/", "/panic"]);
-    site.kubectl(1, "apply -f -", EVENTING).unwrap();
-    site.shows(1, "get triggers", |text| text.contains("True"))
-        .await;
-    let send = ["event", "send", "--type", "test", "--data", "1"];
-    site.euston(1, &send).unwrap();
+mod nightly {
+    use super::*;
 
-    api(listen, "targets", |data| {
-        items(&data["activeTargets"])
-            .filter(|target| target["health"] == "up")
-            .count()
-            == 6
-    })
-    .await;
-    let rules = |data: &Value| -> Vec<Value> {
-        let groups = items(&data["groups"]);
-        groups
-            .flat_map(|group| items(&group["rules"]))
-            .cloned()
-            .collect()
-    };
-    let loaded = api(listen, "rules", |data| {
-        let rules = rules(data);
-        let is_pending = |name| {
-            rules
-                .iter()
-                .any(|rule| rule["name"] == name && rule["state"] == "pending")
+    #[tokio::test(flavor = "multi_thread")]
+    async fn prometheus_scrapes_every_metric_of_the_rules_with_the_shipped_role() {
+        let programs =
+            ["prometheus/prometheus", "prometheus/promtool"].map(|path| tool(path, FETCH));
+        let [Some(prometheus), Some(promtool)] = programs else {
+            return;
         };
-        rules.iter().all(|rule| rule["health"] == "ok")
-            && is_pending("EustonWorkloadErrors")
-            && is_pending("EustonWorkloadTraps")
-    })
-    .await;
-    for rule in rules(&loaded) {
-        let query = rule["query"].as_str().unwrap();
-        let words = query.split(|c: char| !c.is_alphanumeric() && c != '_');
-        // The other words with an underscore are labels.
-        for metric in words
-            .filter(|word| word.contains('_') && !["status_class", "workload_kind"].contains(word))
-        {
-            let path = format!("query?query={metric}");
-            api(listen, &path, |data| items(&data["result"]).count() > 0).await;
-        }
-    }
-    let scheduled = "query?query=scheduler_schedule_attempts_total%7Bresult%3D%22scheduled%22%7D";
-    api(listen, scheduled, |data| {
-        items(&data["result"]).any(|series| series["value"][1] != "0")
-    })
-    .await;
+        let Some(site) = Site::start(2, CONFIG).await else {
+            return;
+        };
+        site.kubectl(1, "apply -f -", CLAIM).unwrap();
+        let listen = &format!("{}:9090", site.address(1));
+        let _prometheus = start(&site, Command::new(prometheus), listen).await;
+        site.deploy(&["web"]).await;
+        site.kubectl(1, INGRESS, "").unwrap();
+        let _load = load(&site, &["/", "/", "/panic"]);
+        site.kubectl(1, "apply -f -", EVENTING).unwrap();
+        site.shows(1, "get triggers", |text| text.contains("True"))
+            .await;
+        let send = ["event", "send", "--type", "test", "--data", "1"];
+        site.euston(1, &send).unwrap();
 
-    let get = |path: &str| {
-        let line = format!("get --as=system:serviceaccount:kube-system:prometheus --raw {path}");
-        site.kubectl(1, &line, "")
-    };
-    let node = "/api/v1/nodes/s1/proxy";
-    for path in ["/metrics".to_owned(), format!("{node}/metrics")] {
-        // etcd's own names for two gauges end in `_total`.
-        let text = get(&path).unwrap();
-        let lines = text.split_inclusive('\n');
-        let text: String = lines
-            .filter(|line| !line.contains("etcd_server_proposals_"))
-            .collect();
-        run(Command::new(&promtool).args(["check", "metrics"]), &text).unwrap();
-    }
-    for path in [
-        "/pods",
-        "/stats/traffic",
-        "/metrics/%2e%2e/pods",
-        "/metricsx",
-    ] {
-        let refusal = get(&format!("{node}{path}")).unwrap_err();
-        assert!(refusal.contains("nodes/proxy"), "{path}: {refusal}");
+        api(listen, "targets", |data| {
+            items(&data["activeTargets"])
+                .filter(|target| target["health"] == "up")
+                .count()
+                == 6
+        })
+        .await;
+        let rules = |data: &Value| -> Vec<Value> {
+            let groups = items(&data["groups"]);
+            groups
+                .flat_map(|group| items(&group["rules"]))
+                .cloned()
+                .collect()
+        };
+        let loaded = api(listen, "rules", |data| {
+            let rules = rules(data);
+            let is_pending = |name| {
+                rules
+                    .iter()
+                    .any(|rule| rule["name"] == name && rule["state"] == "pending")
+            };
+            rules.iter().all(|rule| rule["health"] == "ok")
+                && is_pending("EustonWorkloadErrors")
+                && is_pending("EustonWorkloadTraps")
+        })
+        .await;
+        for rule in rules(&loaded) {
+            let query = rule["query"].as_str().unwrap();
+            let words = query.split(|c: char| !c.is_alphanumeric() && c != '_');
+            // The other words with an underscore are labels.
+            for metric in words.filter(|word| {
+                word.contains('_') && !["status_class", "workload_kind"].contains(word)
+            }) {
+                let path = format!("query?query={metric}");
+                api(listen, &path, |data| items(&data["result"]).count() > 0).await;
+            }
+        }
+        let scheduled =
+            "query?query=scheduler_schedule_attempts_total%7Bresult%3D%22scheduled%22%7D";
+        api(listen, scheduled, |data| {
+            items(&data["result"]).any(|series| series["value"][1] != "0")
+        })
+        .await;
+
+        let get = |path: &str| {
+            let line =
+                format!("get --as=system:serviceaccount:kube-system:prometheus --raw {path}");
+            site.kubectl(1, &line, "")
+        };
+        let node = "/api/v1/nodes/s1/proxy";
+        for path in ["/metrics".to_owned(), format!("{node}/metrics")] {
+            // etcd's own names for two gauges end in `_total`.
+            let text = get(&path).unwrap();
+            let lines = text.split_inclusive('\n');
+            let text: String = lines
+                .filter(|line| !line.contains("etcd_server_proposals_"))
+                .collect();
+            run(Command::new(&promtool).args(["check", "metrics"]), &text).unwrap();
+        }
+        for path in [
+            "/pods",
+            "/stats/traffic",
+            "/metrics/%2e%2e/pods",
+            "/metricsx",
+        ] {
+            let refusal = get(&format!("{node}{path}")).unwrap_err();
+            assert!(refusal.contains("nodes/proxy"), "{path}: {refusal}");
+        }
     }
 }

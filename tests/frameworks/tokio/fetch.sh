@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Builds these services natively and with the adapter into DIRECTORY, and writes the variables for further builds to DIRECTORY/env.
+# Builds `hello` with the adapter into DIRECTORY, and writes the variables for further builds to DIRECTORY/env.
 #
-#   tests/frameworks/tokio/fetch.sh DIRECTORY [--extended]      also with older crates, and with the newest
+#   tests/frameworks/tokio/fetch.sh DIRECTORY [--extended]      also the other services: natively, and with older and the newest crates
 set -euo pipefail
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 mkdir -p "$1"
@@ -27,13 +27,14 @@ build() {
 }
 
 enter_copy
-for binary in backend probe hello; do
-    build "$binary"
-done
-cargo build --locked --release --package service --bin probe
-ln -f "$out/target/release/probe" "$out/probe"
+build hello
 
 if [[ ${2:-} == --extended ]]; then
+    build backend
+    build probe
+    cargo build --locked --release --package service --bin probe
+    ln -f "$out/target/release/probe" "$out/probe"
+
     sed -i -e 's/^reqwest.*/reqwest = "0.12"/' -e '/^tonic/s/0.14/0.13/' -e '/^sqlx/s/0.9/0.8/' -e '/^chrono/s/0.4/=0.4.38/' service/Cargo.toml
     cargo update tokio --precise 1.51.0
     cargo update mio --precise 1.2.0
