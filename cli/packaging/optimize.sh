@@ -25,7 +25,7 @@ trap 'rm -rf "$work"' EXIT
 
 # Instrumenting every function takes more than 20 GB, so samples select them.
 perf record --quiet --no-buildid-cache --event cpu-clock:u --freq 5000 --output "$work/samples" -- "$files/train.sh" "$input" "$input"
-perf script --input "$work/samples" --no-demangle --comms wasm-guest,wasm-compute --fields ip,sym >"$work/sampled"
+perf script --input "$work/samples" --no-demangle --comms wasm-guest,wasm-overflow,wasm-compute --fields ip,sym >"$work/sampled"
 # Assembly code stays as it was written. BOLT appends a number to each local name.
 nm --defined-only "$input" | awk '
     NR == FNR { sampled[$2]; next }

@@ -216,7 +216,8 @@ impl Agent {
         };
         let node_ports = {
             let _there = beside_guests.enter();
-            NodePorts::start(node_ports, net.clone(), port_events)
+            let overflow = runtime.overflow_threads().clone();
+            NodePorts::with_overflow(node_ports, net.clone(), port_events, overflow)
         };
         let capacity = config
             .capacity

@@ -18,6 +18,7 @@ const LOOKUP_WAIT: Duration = Duration::from_secs(10);
 pub(crate) struct Host {
     /// For clients' connections, node ports and external sockets.
     pub(crate) descriptors: Pool,
+    descriptors_max: usize,
     lookups: Pool,
     relay: Relay,
 }
@@ -34,9 +35,19 @@ impl Host {
     pub(crate) fn new(descriptors: usize) -> Self {
         Self {
             descriptors: Pool::new(descriptors),
+            descriptors_max: descriptors,
             lookups: Pool::new(LOOKUPS_MAX),
             relay: Relay::current(),
         }
+    }
+
+    /// The sockets of the tenant's namespace, and those of all others.
+    pub(crate) fn sockets_held(&self, tenant: &Tenant) -> (usize, usize) {
+        let own = self.descriptors.held(tenant).0;
+        let others = self
+            .descriptors_max
+            .saturating_sub(self.descriptors.free() + own);
+        (own, others)
     }
 
     /// Counts one socket.

@@ -77,6 +77,12 @@ impl Runtime {
         self.0.threads()
     }
 
+    /// A second pool of such threads, for floods of connections.
+    #[doc(hidden)]
+    pub fn overflow_threads(&self) -> &Handle {
+        self.0.overflow_threads()
+    }
+
     /// What all containers use, and what was done since the start.
     pub fn usage(&self) -> RuntimeUsage {
         self.0.usage()

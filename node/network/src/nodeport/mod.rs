@@ -4,7 +4,9 @@
 //! removing an endpoint loses no connection and no request. So are those to a Service's HTTP ports.
 //! Other guests that listen on sockets get the connection itself.
 
+mod acceptor;
 mod connection;
+mod placement;
 
 use crate::body::{Body, plain};
 use crate::listeners::SocketKey;
@@ -12,13 +14,15 @@ use crate::podnet::PodNet;
 use crate::server::{self, ConnectionLimit, TimeoutStream};
 use crate::table::{Service, Use};
 use crate::workload::Workload;
+use acceptor::{Acceptor, Runtimes};
 use ahash::{AHashMap, AHashSet};
 use euston_platform::descriptors::{self, Class};
-use euston_shares::{Permit, Tenant};
-use futures::future::Abortable;
+use euston_shares::Tenant;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
+use parking_lot::Mutex;
+use placement::Arrivals;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
@@ -26,7 +30,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -81,7 +86,19 @@ impl NodePorts {
         net: Arc<PodNet>,
         events: mpsc::Sender<NodePortEvent>,
     ) -> Self {
-        net.relay().set_guests(tokio::runtime::Handle::current());
+        Self::with_overflow(config, net, events, Handle::current())
+    }
+
+    /// The same, with another runtime for floods of connections.
+    #[doc(hidden)]
+    pub fn with_overflow(
+        config: NodePortsConfig,
+        net: Arc<PodNet>,
+        events: mpsc::Sender<NodePortEvent>,
+        overflow: Handle,
+    ) -> Self {
+        let main = Handle::current();
+        net.relay().set_guests(main.clone());
         net.table().set_own(&config.addresses, &config.not);
         net.gateway_ports().open(&config.not);
         let (shutdown, connections) = (CancellationToken::new(), TaskTracker::new());
@@ -93,6 +110,8 @@ impl NodePorts {
             open: AHashMap::new(),
             attempts: watch::Sender::default(),
             connections: connections.clone(),
+            runtimes: Runtimes { main, overflow },
+            arrivals: Arc::default(),
         };
         let attempts = supervisor.attempts.subscribe();
         let task = tokio::spawn(supervisor.run(shutdown.clone()));
@@ -142,6 +161,8 @@ struct Supervisor {
     open: AHashMap<Port, CancellationToken>,
     attempts: watch::Sender<Attempts>,
     connections: TaskTracker,
+    runtimes: Runtimes,
+    arrivals: Arc<Mutex<Arrivals>>,
 }
 
 impl Supervisor {
@@ -255,14 +276,16 @@ impl Supervisor {
         let port = ListeningPort { net, at, purpose };
         let listener = self.net.listeners().tcp(at).await?;
         self.admit(&listener, (at, purpose))?;
-        self.connections.spawn(accept_loop(
-            listener,
-            permit,
+        let acceptor = Acceptor {
             port,
-            self.limit.clone(),
+            _permit: permit,
+            limit: self.limit.clone(),
             close,
-            self.connections.clone(),
-        ));
+            connections: self.connections.clone(),
+            runtimes: self.runtimes.clone(),
+            arrivals: self.arrivals.clone(),
+        };
+        acceptor.start(listener);
         Ok(())
     }
 
@@ -301,37 +324,6 @@ struct ListeningPort {
     net: Arc<PodNet>,
     at: SocketAddr,
     purpose: Use,
-}
-
-async fn accept_loop(
-    listener: TcpListener,
-    _permit: Permit,
-    port: ListeningPort,
-    limit: Arc<ConnectionLimit>,
-    close: CancellationToken,
-    connections: TaskTracker,
-) {
-    let accept = async {
-        loop {
-            let (stream, peer) = server::accept(&listener).await;
-            let (slot, evicted) = limit
-                .admit(Some(tenant(&port.net, (port.at, port.purpose))))
-                .await;
-            // Polling a token locks it, so each connection has its own.
-            let (port, close) = (port.clone(), close.child_token());
-            let serving = async move {
-                match port.purpose {
-                    Use::Health => serve_health(stream, port.at, port.net, close).await,
-                    _ => connection::serve(stream, peer, port, close, slot).await,
-                }
-            };
-            connections.spawn(Abortable::new(serving, evicted));
-        }
-    };
-    tokio::select! {
-        () = port.net.listeners().serve(accept) => {}
-        () = close.cancelled() => {}
-    }
 }
 
 /// Serves the health check that tells load balancers whether to send a Service's traffic to this

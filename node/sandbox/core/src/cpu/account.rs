@@ -4,6 +4,7 @@ use super::budget::Budget;
 use super::class::{Class, Classifier, Sample, set};
 use super::file_calls::FileCalls;
 use super::namespace::Namespace;
+use super::pool::RequestPool;
 use super::rounds::{Quota, Wait, Work};
 use super::scheduler::Share;
 use super::slice;
@@ -62,7 +63,7 @@ impl CpuAccount {
     ) -> Self {
         let now = Instant::now();
         let share = Arc::new(Share::new(request_millis));
-        let starts = StartQueue::new(node_memory, lanes.handle(false).clone());
+        let starts = StartQueue::new(node_memory, lanes.requests(RequestPool::Main).clone());
         starts.set_cpus(cpus(limit_millis, lanes));
         Self {
             namespace: lanes.namespaces.of(&tenant, now),
@@ -136,7 +137,9 @@ impl CpuAccount {
         if self.namespace.skips_rounds(&self.classifier) {
             return None;
         }
-        self.lanes.rounds.enter(&self.quota, work)
+        self.lanes
+            .rounds
+            .enter(&self.quota, work, RequestPool::current())
     }
 
     /// Waits until the container's share of the request threads allows a new request. False if the deadline comes first.
@@ -176,7 +179,9 @@ impl CpuAccount {
     }
 
     pub(super) fn charge_round(&self, used: Duration) {
-        self.lanes.rounds.charge(&self.quota, used);
+        self.lanes
+            .rounds
+            .charge(&self.quota, used, RequestPool::current());
     }
 
     /// Whether its guests need short slices: to keep a lease or a limit, or to let other containers on the request threads respond.

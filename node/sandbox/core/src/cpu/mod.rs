@@ -8,6 +8,8 @@
 //! | busy | request threads | in weighted [`rounds`] |
 //! | computing | low-priority threads | slice by slice, by the [`scheduler`] |
 //!
+//! The request threads form two [`pool`]s, which share the rounds.
+//!
 //! The kernel knows nothing of containers' weights. So while it keeps computing containers from running, persistently busy ones
 //! join them on the low-priority threads, and one scheduler orders both.
 
@@ -18,6 +20,7 @@ mod class;
 pub(crate) mod file_calls;
 pub(crate) mod meter;
 mod namespace;
+pub(crate) mod pool;
 mod rounds;
 mod scheduler;
 pub(crate) mod slice;

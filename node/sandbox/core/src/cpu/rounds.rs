@@ -6,7 +6,10 @@
 //! A task finds the end of a round by going to the back of tokio's run queue. When it runs again, all requests that were ready have
 //! either run or begun to wait. It does so when a container has spent half of its time, so that one with a short backlog and no busy
 //! neighbour never waits.
+//!
+//! Each pool of request threads has such a task, which releases only that pool's requests. The balances are common to both.
 
+use super::pool::RequestPool;
 use super::scheduler::Share;
 use super::task::requeue;
 use parking_lot::Mutex;
@@ -49,8 +52,18 @@ struct QuotaState {
     /// The moving average of its slices, in nanoseconds.
     slice: i64,
     is_listed: bool,
-    /// Bounded by the container's concurrency limit. Cancelled entries leave in their turn.
-    waiting: VecDeque<oneshot::Sender<()>>,
+    /// By pool. Bounded by the container's concurrency limit. Cancelled entries leave in their turn.
+    waiting: [VecDeque<oneshot::Sender<()>>; 2],
+}
+
+impl QuotaState {
+    fn waiting(&self) -> usize {
+        self.waiting.iter().map(VecDeque::len).sum()
+    }
+
+    fn waits_in(&self, pool: RequestPool) -> bool {
+        !self.waiting[pool as usize].is_empty()
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -72,7 +85,7 @@ impl Quota {
     }
 
     pub(super) fn waiting(&self) -> usize {
-        self.state.lock().waiting.len()
+        self.state.lock().waiting()
     }
 }
 
@@ -82,7 +95,8 @@ pub(super) struct Rounds {
     round: i64,
     /// The containers that were busy in recent rounds. Never locked while a quota is.
     listed: Mutex<Vec<Arc<Quota>>>,
-    due: Notify,
+    /// By pool.
+    due: [Notify; 2],
 }
 
 impl Rounds {
@@ -90,32 +104,32 @@ impl Rounds {
         Self {
             round: ROUND_NANOS.saturating_mul(i64::try_from(threads).unwrap_or(1)),
             listed: Mutex::default(),
-            due: Notify::new(),
+            due: Default::default(),
         }
     }
 
     /// Returns `None` if the work may run now.
-    pub(super) fn enter(&self, quota: &Quota, work: Work) -> Option<Wait> {
+    pub(super) fn enter(&self, quota: &Quota, work: Work, pool: RequestPool) -> Option<Wait> {
         let mut state = quota.state.lock();
         let may_run = match work {
-            Work::New => state.balance.left > 0 && state.waiting.is_empty(),
+            Work::New => state.balance.left > 0 && !state.waits_in(pool),
             Work::Begun => state.balance.left > -state.granted,
         };
         if may_run || !state.is_listed {
             return None;
         }
         let (sender, wait) = oneshot::channel();
-        state.waiting.push_back(sender);
-        let is_first = state.waiting.len() == 1;
+        let is_first = !state.waits_in(pool);
+        state.waiting[pool as usize].push_back(sender);
         drop(state);
         if is_first {
-            self.due.notify_one();
+            self.due[pool as usize].notify_one();
         }
         Some(wait)
     }
 
     /// Charges a slice.
-    pub(super) fn charge(&self, quota: &Arc<Quota>, used: Duration) {
+    pub(super) fn charge(&self, quota: &Arc<Quota>, used: Duration, pool: RequestPool) {
         let used = i64::try_from(used.as_nanos()).unwrap_or(i64::MAX);
         let mut state = quota.state.lock();
         let left = state.balance.left.saturating_sub(used);
@@ -129,17 +143,17 @@ impl Rounds {
             self.listed.lock().push(Arc::clone(quota));
         }
         if is_new || is_low {
-            self.due.notify_one();
+            self.due[pool as usize].notify_one();
         }
     }
 
-    /// Ends rounds, forever. Must run on the request threads.
-    pub(super) async fn run(&self) {
+    /// Ends rounds, forever. Must run on the pool's threads.
+    pub(super) async fn run(&self, pool: RequestPool) {
         loop {
-            self.due.notified().await;
+            self.due[pool as usize].notified().await;
             self.begin_pass();
             requeue().await;
-            while self.end_pass() {
+            while self.end_pass(pool) {
                 requeue().await;
             }
         }
@@ -154,18 +168,19 @@ impl Rounds {
         }
     }
 
-    /// Begins a round if this one is over, and releases the guests that fit. Returns whether others still wait.
-    fn end_pass(&self) -> bool {
+    /// Begins a round if this one is over, and releases the pool's guests that fit. Returns whether the pool needs another pass.
+    fn end_pass(&self, pool: RequestPool) -> bool {
         let mut listed = self.listed.lock();
         let mut states: Vec<_> = listed.iter().map(|quota| quota.state.lock()).collect();
         let current = states.iter().zip(&*listed).map(|(state, quota)| Balance {
             weight: i64::try_from(quota.share.weight()).unwrap_or(i64::MAX),
-            is_active: state.balance.is_active || !state.waiting.is_empty(),
+            is_active: state.balance.is_active || state.waiting() > 0,
             ..state.balance
         });
         let mut balances: Vec<_> = current.collect();
         let is_refilled = refill(&mut balances, self.round);
         let (mut released, mut has_waiting) = (Vec::new(), false);
+        let (mut other_waits, mut other_has_credit) = (false, false);
         // Each container in credit may run one request, which for many would be far more than a round. The others keep their credit,
         // so no round begins before they have run.
         let mut room = self.round.saturating_mul(2);
@@ -180,29 +195,36 @@ impl Rounds {
             }
             if balance.left > 0 && room > 0 {
                 let fit = usize::try_from(balance.left / state.slice.max(1)).unwrap_or(0) + 1;
-                let count = fit.min(state.waiting.len());
+                let count = fit.min(state.waiting[pool as usize].len());
                 room -= state.slice.saturating_mul(count as i64).min(room);
-                released.extend(state.waiting.drain(..count));
+                released.extend(state.waiting[pool as usize].drain(..count));
             }
-            has_waiting |= !state.waiting.is_empty();
+            has_waiting |= state.waits_in(pool);
+            other_waits |= state.waits_in(pool.other());
+            other_has_credit |= balance.left > 0 && state.waits_in(pool.other());
         }
         drop(states);
         listed.retain(|quota| {
             let mut state = quota.state.lock();
             let stays = state.balance.idle_rounds < IDLE_ROUNDS_MAX
                 || state.balance.is_active
-                || !state.waiting.is_empty();
+                || state.waiting() > 0;
             if !stays {
                 *state = QuotaState::default();
             }
             stays
         });
         drop(listed);
+        // Further passes would only spin until the other pool has ended the round. That pool then wakes this one.
+        let continues = has_waiting && (!released.is_empty() || !other_has_credit);
+        if other_waits && (is_refilled || !continues) {
+            self.due[pool.other() as usize].notify_one();
+        }
         for guest in released {
             // A guest that was cancelled leaves its time to the next pass.
             let _ = guest.send(());
         }
-        has_waiting
+        continues
     }
 }
 
@@ -231,6 +253,8 @@ fn refill(balances: &mut [Balance], round: i64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use RequestPool::{Main, Overflow};
+    use futures::FutureExt;
     use std::cell::Cell;
     use std::rc::Rc;
 
@@ -250,7 +274,7 @@ mod tests {
         let clock = Rc::new(Cell::new(0));
         let tasks = tokio::task::LocalSet::new();
         let driver = Rc::clone(&rounds);
-        tasks.spawn_local(async move { driver.run().await });
+        tasks.spawn_local(async move { driver.run(Main).await });
         let mut all = Vec::new();
         for &(weight, connections, micros) in loads {
             let quota = Quota::new(Arc::new(Share::new(Some(weight))));
@@ -260,11 +284,11 @@ mod tests {
                 let (quota, totals) = (Arc::clone(&quota), Rc::clone(&totals));
                 tasks.spawn_local(async move {
                     loop {
-                        if let Some(wait) = rounds.enter(&quota, Work::New) {
+                        if let Some(wait) = rounds.enter(&quota, Work::New, Main) {
                             totals.waits.set(totals.waits.get() + 1);
                             wait.await.unwrap();
                         }
-                        rounds.charge(&quota, Duration::from_micros(micros));
+                        rounds.charge(&quota, Duration::from_micros(micros), Main);
                         clock.set(clock.get() + micros);
                         totals.micros.set(totals.micros.get() + micros);
                         requeue().await;
@@ -315,21 +339,57 @@ mod tests {
         let (rounds, slice) = (Rounds::new(1), Duration::from_micros(100));
         let quotas = Vec::from_iter((0..100).map(|_| Quota::new(Arc::new(Share::new(None)))));
         for quota in &quotas {
-            rounds.charge(quota, slice);
-            assert!((0..2).all(|_| rounds.enter(quota, Work::New).is_some()));
+            rounds.charge(quota, slice, Main);
+            assert!((0..2).all(|_| rounds.enter(quota, Work::New, Main).is_some()));
         }
         let mut unserved = quotas.clone();
         for _ in 0..30 {
-            rounds.end_pass();
+            rounds.end_pass(Main);
             let released = unserved.extract_if(.., |quota| quota.waiting() < 2);
             assert!(
                 released
-                    .inspect(|quota| rounds.charge(quota, slice))
+                    .inspect(|quota| rounds.charge(quota, slice, Main))
                     .count()
                     <= 10
             );
         }
         assert!(quotas.iter().all(|quota| quota.waiting() == 1));
+    }
+
+    #[test]
+    fn weights_hold_across_pools_and_the_faster_pool_sleeps() {
+        let (rounds, slice) = (Rounds::new(1), Duration::from_micros(20));
+        let mut loads = [(100, Main), (900, Overflow)].map(|(weight, pool)| {
+            let quota = Quota::new(Arc::new(Share::new(Some(weight))));
+            rounds.charge(&quota, slice, pool);
+            let waits =
+                Vec::from_iter((0..50).filter_map(|_| rounds.enter(&quota, Work::New, pool)));
+            (quota, pool, waits, false)
+        });
+        let (mut served, mut passes) = ([0u32; 2], [0u32; 2]);
+        // The main pool could make ten passes for each of the other's.
+        for index in (0..11_000).map(|step| usize::from(step % 11 == 0)) {
+            let (quota, pool, waits, continues) = &mut loads[index];
+            if !*continues && rounds.due[index].notified().now_or_never().is_none() {
+                continue;
+            }
+            passes[index] += 1;
+            *continues = rounds.end_pass(*pool);
+            for mut wait in std::mem::take(waits) {
+                let mut is_released = wait.try_recv().is_ok();
+                while is_released {
+                    rounds.charge(quota, slice, *pool);
+                    served[index] += 1;
+                    if let Some(next) = rounds.enter(quota, Work::New, *pool) {
+                        (wait, is_released) = (next, false);
+                    }
+                }
+                waits.push(wait);
+            }
+        }
+        assert!(served[1] > 10_000, "{served:?}");
+        assert!((8..=10).contains(&(served[1] / served[0])), "{served:?}");
+        assert!(passes[0] <= 3 * passes[1], "{passes:?}");
     }
 
     #[tokio::test]

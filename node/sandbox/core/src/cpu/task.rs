@@ -2,7 +2,8 @@
 //! of threads when its container's class changes.
 
 use super::account::CpuAccount;
-use super::{slice, threads};
+use super::pool::{self, RequestPool};
+use super::slice;
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -20,13 +21,13 @@ pub(crate) fn spawn<F>(cpu: Arc<CpuAccount>, task: F) -> JoinHandle<Continuation
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    spawn_boxed(cpu, Box::pin(task))
+    spawn_boxed(cpu, Box::pin(task), RequestPool::current())
 }
 
 /// Whether the current task may poll a guest of this container: it is on a thread that the guest would get, and not within another
 /// guest's slice.
 pub(crate) fn may_run_inline(cpu: &CpuAccount) -> bool {
-    threads::is_request_thread() && !slice::is_running() && !cpu.has_low_priority()
+    pool::is_request_thread() && !slice::is_running() && !cpu.has_low_priority()
 }
 
 /// Builds a future in its allocation. `Box::pin` would copy all of it, including the kilobytes that are not initialised yet.
@@ -115,7 +116,11 @@ impl<'a, F: Future<Output = ()> + Send + 'static> Attached<'a, F> {
     /// The new task polls the guest at once, and so registers its own waker.
     fn detach(&mut self) {
         if let Some(task) = self.inline.take() {
-            self.spawned = Some(spawn_boxed(Arc::clone(self.cpu), task));
+            self.spawned = Some(spawn_boxed(
+                Arc::clone(self.cpu),
+                task,
+                RequestPool::current(),
+            ));
         }
     }
 
@@ -138,16 +143,24 @@ impl<F: Future<Output = ()> + Send + 'static> Drop for Attached<'_, F> {
     }
 }
 
-fn spawn_boxed<F>(cpu: Arc<CpuAccount>, task: Pin<Box<F>>) -> JoinHandle<Continuation>
+fn spawn_boxed<F>(
+    cpu: Arc<CpuAccount>,
+    task: Pin<Box<F>>,
+    pool: RequestPool,
+) -> JoinHandle<Continuation>
 where
     F: Future<Output = ()> + Send + 'static,
 {
     let has_low_priority = cpu.has_low_priority();
-    let threads = cpu.lanes.handle(has_low_priority).clone();
+    let threads = match has_low_priority {
+        true => cpu.lanes.low_priority.clone(),
+        false => cpu.lanes.requests(pool).clone(),
+    };
     threads.spawn(Migrating {
         cpu,
         task: Some(task),
         has_low_priority,
+        pool,
     })
 }
 
@@ -156,6 +169,8 @@ struct Migrating<F> {
     /// `None` once the task has moved to the other set of threads.
     task: Option<Pin<Box<F>>>,
     has_low_priority: bool,
+    /// Where it runs while it has normal priority.
+    pool: RequestPool,
 }
 
 impl<F> Future for Migrating<F>
@@ -169,7 +184,7 @@ where
             && let Some(task) = self.task.take()
         {
             // The other set polls it immediately, so no wake-up is lost.
-            let next = spawn_boxed(Arc::clone(&self.cpu), task);
+            let next = spawn_boxed(Arc::clone(&self.cpu), task, self.pool);
             return Poll::Ready(Continuation(Some(next)));
         }
         match &mut self.task {

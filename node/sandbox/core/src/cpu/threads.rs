@@ -2,13 +2,13 @@
 
 use super::class::Contention;
 use super::namespace::Namespaces;
+use super::pool::RequestPool;
 use super::rounds::Rounds;
 use super::scheduler::FairScheduler;
 use super::ticker::RunningGuests;
 use super::{batch, slice};
 use crate::error::SandboxError;
 use euston_shares::Pool;
-use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -25,24 +25,11 @@ const GLOBAL_QUEUE_INTERVAL: u32 = 3;
 /// weight on a saturated machine, and these still make progress.
 const NICENESS: i32 = 10;
 
-thread_local! {
-    static IS_REQUEST_THREAD: Cell<bool> = const { Cell::new(false) };
-}
-
-pub(super) fn is_request_thread() -> bool {
-    IS_REQUEST_THREAD.get()
-}
-
-/// Distinguishes the current thread from the other live ones.
-pub(crate) fn current_id() -> usize {
-    IS_REQUEST_THREAD.with(|flag| std::ptr::from_ref(flag).addr())
-}
-
 /// Both sets of threads, and their schedulers.
 #[derive(Debug)]
 pub(crate) struct Lanes {
-    requests: Handle,
-    low_priority: Handle,
+    requests: [Handle; 2],
+    pub(super) low_priority: Handle,
     pub(super) workers: usize,
     pub(super) rounds: Arc<Rounds>,
     pub(super) turns: FairScheduler,
@@ -58,11 +45,8 @@ impl Lanes {
         self.namespaces.contention.has_changed(Instant::now())
     }
 
-    pub(super) fn handle(&self, has_low_priority: bool) -> &Handle {
-        match has_low_priority {
-            true => &self.low_priority,
-            false => &self.requests,
-        }
+    pub(super) fn requests(&self, pool: RequestPool) -> &Handle {
+        &self.requests[pool as usize]
     }
 }
 
@@ -70,7 +54,7 @@ impl Lanes {
 pub(crate) struct Threads {
     lanes: Arc<Lanes>,
     /// `None` only while dropping.
-    runtimes: Option<[Runtime; 2]>,
+    runtimes: Option<[Runtime; 3]>,
 }
 
 impl Threads {
@@ -92,16 +76,19 @@ impl Threads {
                 .build()
                 .map_err(|source| SandboxError::Threads { source })
         };
-        let requests = start("wasm-guest", || IS_REQUEST_THREAD.set(true))?;
+        let requests = start("wasm-guest", || RequestPool::Main.join())?;
+        let overflow = start("wasm-overflow", || RequestPool::Overflow.join())?;
         let low_priority = start("wasm-compute", || {
             euston_platform::process::set_thread_niceness(NICENESS);
         })?;
         let rounds = Arc::new(Rounds::new(workers));
-        let driver = Arc::clone(&rounds);
-        requests.spawn(async move { driver.run().await });
+        for runtime in [&requests, &overflow] {
+            let driver = Arc::clone(&rounds);
+            runtime.spawn(async move { driver.run(RequestPool::current()).await });
+        }
         Ok(Self {
             lanes: Arc::new(Lanes {
-                requests: requests.handle().clone(),
+                requests: [requests.handle().clone(), overflow.handle().clone()],
                 low_priority: low_priority.handle().clone(),
                 workers,
                 rounds,
@@ -111,7 +98,7 @@ impl Threads {
                 blocking: Pool::new(BLOCKING_THREADS),
                 pulse,
             }),
-            runtimes: Some([requests, low_priority]),
+            runtimes: Some([requests, overflow, low_priority]),
         })
     }
 
@@ -121,7 +108,11 @@ impl Threads {
 
     /// For tasks that support guests but run no guest code.
     pub(crate) fn handle(&self) -> &Handle {
-        &self.lanes.requests
+        self.lanes.requests(RequestPool::Main)
+    }
+
+    pub(crate) fn overflow(&self) -> &Handle {
+        self.lanes.requests(RequestPool::Overflow)
     }
 }
 

@@ -204,6 +204,10 @@ impl Runtime {
         self.inner.threads.handle()
     }
 
+    pub fn overflow_threads(&self) -> &Handle {
+        self.inner.threads.overflow()
+    }
+
     pub fn usage(&self) -> RuntimeUsage {
         let host = &self.inner;
         RuntimeUsage {

@@ -2,7 +2,7 @@
 
 use super::Instance;
 use crate::container::Shared;
-use crate::cpu::threads;
+use crate::cpu::pool;
 use crate::http::{IDLE, NEAR_CANDIDATES};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -38,7 +38,7 @@ impl IdleInstances {
     pub(super) fn take(&self) -> Result<Box<Instance>, oneshot::Receiver<Box<Instance>>> {
         let mut state = self.0.lock();
         if let Some(newest) = state.idle.len().checked_sub(1) {
-            let here = threads::current_id();
+            let here = pool::current_id();
             let mut recent = state.idle.iter().rev().take(NEAR_CANDIDATES);
             let older = recent.position(|idle| idle.thread == here).unwrap_or(0);
             return Ok(state.idle.remove(newest - older).instance);
@@ -87,7 +87,7 @@ pub(super) fn put(shared: &Arc<Shared>, mut instance: Box<Instance>) {
     state.idle.push(Idle {
         instance,
         since: Instant::now(),
-        thread: threads::current_id(),
+        thread: pool::current_id(),
     });
     if !std::mem::replace(&mut state.has_reaper, true) {
         shared.host.spawn(reap(Arc::clone(shared)));

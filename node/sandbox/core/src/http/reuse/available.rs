@@ -3,7 +3,7 @@
 
 use super::Job;
 use super::driver::Driver;
-use crate::cpu::threads;
+use crate::cpu::pool;
 use crate::http::NEAR_CANDIDATES;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ impl Warm {
     pub(super) fn pop(&self) -> Option<Arc<Slot>> {
         let slots = &mut self.state.lock().slots;
         let newest = slots.len().checked_sub(1)?;
-        let here = threads::current_id();
+        let here = pool::current_id();
         let recent = slots.iter().rev().take(NEAR_CANDIDATES).enumerate();
         let cost = |slot: &Slot| {
             let is_elsewhere = slot.thread.load(Ordering::Relaxed) != here;
@@ -49,7 +49,7 @@ impl Warm {
     fn push(&self, slot: &Arc<Slot>) -> bool {
         let mut state = self.state.lock();
         if !state.closed {
-            slot.thread.store(threads::current_id(), Ordering::Relaxed);
+            slot.thread.store(pool::current_id(), Ordering::Relaxed);
             state.slots.push(Arc::clone(slot));
             self.offered.notify_one();
         }

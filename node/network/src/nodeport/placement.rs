@@ -1,0 +1,102 @@
+//! Decides when a port moves to the overflow runtime.
+//!
+//! Accepting, refusing and closing connections runs no guest, so the fair scheduling of guests cannot limit it. A flood of connections
+//! therefore gets other threads. Clients that keep their connections do not: a socket server would lose a fifth of its rate.
+
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The period over which arrivals are counted, and for which a namespace stays crowded, because a flood's count varies.
+const PERIOD: Duration = Duration::from_secs(1);
+/// The least connections in a period that count as many arrivals.
+const ARRIVALS_MIN: usize = 100;
+/// The least sockets of a crowded namespace.
+const CROWDED_MIN: usize = 128;
+
+/// Counts the new connections of all node ports, so that dividing a flood among Services gains nothing.
+#[derive(Default)]
+pub(super) struct Arrivals {
+    /// The start of the current period, which is its first arrival.
+    since: Option<Instant>,
+    count: usize,
+    before: usize,
+}
+
+impl Arrivals {
+    /// Counts a connection, and returns whether the preceding period had many.
+    pub(super) fn record(&mut self, now: Instant) -> bool {
+        let age = self.since.map_or(Duration::MAX, |since| now - since);
+        if age >= PERIOD {
+            self.before = if age < PERIOD * 2 { self.count } else { 0 };
+            (self.since, self.count) = (Some(now), 0);
+        }
+        self.count += 1;
+        self.before >= ARRIVALS_MIN
+    }
+}
+
+/// The state of one port.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Placement {
+    crowded_at: Option<Instant>,
+    pub(super) overflows: bool,
+}
+
+impl Placement {
+    /// The state after a connection. `own` and `others` are the sockets of the port's namespace and of all other namespaces.
+    pub(super) fn after(
+        self,
+        now: Instant,
+        many_arrive: bool,
+        (own, others): (usize, usize),
+    ) -> Self {
+        let crowded_at = match own >= CROWDED_MIN && others > 0 {
+            true => Some(now),
+            false => self.crowded_at.filter(|at| now - *at < PERIOD),
+        };
+        Self {
+            crowded_at,
+            overflows: many_arrive && crowded_at.is_some(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lasting_flood_beside_neighbours_overflows() {
+        let (mut now, mut arrivals, mut port) =
+            (Instant::now(), Arrivals::default(), Placement::default());
+        for (name, count, gap_micros, held, expect) in [
+            ("many clients connect once", 2000, 200, (2000, 1), false),
+            ("a later client", 1, 5_000_000, (2000, 1), false),
+            ("clients come slowly", 100, 50_000, (2000, 1), false),
+            ("a flood", 2000, 1000, (2000, 1), true),
+            ("a short lull", 500, 1000, (10, 1), true),
+            (
+                "a quiet namespace beside a flood",
+                2000,
+                1000,
+                (10, 2000),
+                false,
+            ),
+            ("no neighbour", 2000, 1000, (2000, 0), false),
+            ("a flood again", 1, 1000, (2000, 1), true),
+            (
+                "only its open connections remain",
+                1,
+                2_000_000,
+                (2000, 1),
+                false,
+            ),
+        ] {
+            for _ in 0..count {
+                now += Duration::from_micros(gap_micros);
+                port = port.after(now, arrivals.record(now), held);
+            }
+            assert_eq!(port.overflows, expect, "{name}");
+        }
+    }
+}
