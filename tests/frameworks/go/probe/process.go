@@ -12,6 +12,8 @@ import (
 	"os/user"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -137,9 +139,22 @@ func init() {
 	podChecks["memory"] = func(say report) {
 		var kept [150][]byte
 		for i := range 4 * len(kept) {
+			if i == len(kept) {
+				enableLimiter()
+			}
 			kept[i%len(kept)] = make([]byte, 1<<20)
 		}
 		runtime.KeepAlive(&kept)
 		say("kept", len(kept), "MiB")
+	}
+}
+
+// enableLimiter uses up the collector's share of CPU time, as a pause of the process during a collection does.
+func enableLimiter() {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1))
+	sample := []metrics.Sample{{Name: "/gc/limiter/last-enabled:gc-cycle"}}
+	metrics.Read(sample)
+	for before := sample[0].Value.Uint64(); sample[0].Value.Uint64() == before; metrics.Read(sample) {
+		garbage = make([]byte, 64<<10)
 	}
 }

@@ -28,6 +28,16 @@ func defaultMemoryLimit() int64 {
 	return max(limit-int64(heapStart), 0) / 5 * 4
 }
 
+// garbageExceedsLimit overrides the CPU limiter, which stops assists and lets the heap grow freely. One pause of the
+// process during a collection enables it, and the container's limit applies to untouched pages too.
+// The limiter still applies if live data exceeds the limit, so that a leak ends the program instead of stalling it.
+func garbageExceedsLimit() bool {
+	c := &gcController
+	limit := uint64(c.memoryLimit.Load())
+	used := c.mappedReady.Load() - c.heapFree.load()
+	return used > limit+limit/16 && used+c.heapMarked < limit+c.heapLive.Load()
+}
+
 // withHostResult runs a host call whose result has an unknown size, and keeps that result until read
 // returns. The host writes it beyond the end of the heap, so call must not allocate.
 //
