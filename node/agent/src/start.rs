@@ -197,7 +197,8 @@ impl Agent {
         net.traffic().set_enabled(config.workload_metrics);
         // External traffic goes to guests, so it is served on their threads.
         let beside_guests = runtime.threads().clone();
-        let network_sync = NetworkSync::open(&config, &net);
+        let overflow = runtime.overflow_threads().clone();
+        let network_sync = NetworkSync::open(&config, &net, overflow.clone());
         let network_sync = TokioContext::new(network_sync, beside_guests.clone()).await?;
         let (http, https) = network_sync.ports();
         let addresses = config.addresses();
@@ -216,7 +217,6 @@ impl Agent {
         };
         let node_ports = {
             let _there = beside_guests.enter();
-            let overflow = runtime.overflow_threads().clone();
             NodePorts::with_overflow(node_ports, net.clone(), port_events, overflow)
         };
         let capacity = config

@@ -28,6 +28,10 @@ pub(crate) struct HasAlternative;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Unrepeatable;
 
+/// Marks a response that the node has made for a pod, such as a static file.
+#[derive(Debug, Clone, Copy)]
+pub struct WithoutGuest;
+
 /// The request extension that identifies the sender.
 #[derive(Debug, Clone)]
 pub(crate) struct Sender(pub(crate) Peer);

@@ -77,6 +77,7 @@ pub mod internal {
     pub use crate::event::{
         DELIVERY_WAIT_MAX, EVENT_OPTIONS, EVENT_WAIT_MAX, EventDelivery, EventOutcome, EventRole,
     };
+    pub use crate::extensions::WithoutGuest;
     pub use crate::gateway::{
         AccessLog, ExactPaths, PasswordSlot, RouteKey, Sockets, update_routes,
     };

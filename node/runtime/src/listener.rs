@@ -9,7 +9,7 @@ use crate::response::{await_content, error_response, is_open_trailers_only};
 use crate::site::{Served, Site};
 use crate::triggers::http::Dispatcher;
 use async_trait::async_trait;
-use euston_network::internal::EventDelivery;
+use euston_network::internal::{EventDelivery, WithoutGuest};
 use euston_network::{Body, CPU_BOUND, HttpHandler, SendError, Undelivered, plain, restore_scheme};
 use euston_sandbox::{Container, HandleError, HandlerStart, PeerAddress, Permission};
 use euston_site::names;
@@ -301,7 +301,11 @@ impl HttpHandler for Listener {
         {
             let (head, body) = request.into_parts();
             match site.serve(&head).await {
-                Served::Response(response) => return Ok(self.unless_event_path(response)),
+                Served::Response(response) => {
+                    let mut response = self.unless_event_path(response);
+                    response.extensions_mut().insert(WithoutGuest);
+                    return Ok(response);
+                }
                 Served::Passed(wanted) => page = wanted,
             }
             request = Request::from_parts(head, body);

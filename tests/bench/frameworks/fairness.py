@@ -11,8 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from pathlib import Path
 from statistics import quantiles
+from typing import NamedTuple
 
-from measure import run, started, until
+from measure import free_port, run, started, until
 from run import Cluster
 from servers import GUESTS, absolute, euston_server, scratch_directory, wasmtime_server
 
@@ -22,13 +23,35 @@ KINDS: dict[str, tuple[str, list[str], str]] = {
     "resident": ("resident", [], "/count"),
     "socket": ("echo-server", ["--port=3000"], "/"),
 }
+SITE = "site"
 PAUSE_SECONDS_MAX = 0.03
 WARM_UP_SECONDS = 2
 
 
-def deploy(cluster: Cluster, kind: str, namespace: str, pods: int) -> tuple[int, str]:
-    guest, flags, path = KINDS[kind]
-    return cluster.deploy(str(GUESTS / f"{guest}.wasm"), f"--name={kind}", f"--namespace={namespace}", f"--replicas={pods}", *flags), path
+class Target(NamedTuple):
+    port: int
+    path: str
+    host: str = "127.0.0.1"
+
+
+def deploy(cluster: Cluster, kind: str, namespace: str, pods: int, gateway: int | None) -> Target:
+    if kind == SITE:
+        source, flags, path = cluster.project / SITE, list[str](), "/"
+        source.mkdir(exist_ok=True)
+        (source / "index.html").write_text("x" * 1000)
+        if not (source / "euston.toml").exists():
+            run([cluster.euston, "init"], source)
+    else:
+        guest, flags, path = KINDS[kind]
+        source = GUESTS / f"{guest}.wasm"
+    port = cluster.deploy(str(source), f"--name={kind}", f"--namespace={namespace}", f"--replicas={pods}", *flags)
+    if gateway is None:
+        return Target(port, path)
+    host, service_port = f"{kind}.{namespace}.test", kubectl(cluster, "get", "service", kind, "-n", namespace, "-ojsonpath={.spec.ports[0].port}")
+    kubectl(cluster, "delete", "ingress", kind, "-n", namespace, "--ignore-not-found")
+    kubectl(cluster, "create", "ingress", kind, "-n", namespace, f"--rule={host}/*={kind}:{service_port}")
+    time.sleep(WARM_UP_SECONDS)
+    return Target(gateway, path, host)
 
 
 def kubectl(cluster: Cluster, *arguments: str) -> str:
@@ -36,27 +59,31 @@ def kubectl(cluster: Cluster, *arguments: str) -> str:
 
 
 def remove(cluster: Cluster, namespace: str) -> None:
-    kubectl(cluster, "delete", "deployments,services", "--all", "-n", namespace)
+    kubectl(cluster, "delete", "deployments,services,ingresses", "--all", "-n", namespace)
     until("the pods have ended", lambda: not kubectl(cluster, "get", "pods", "-oname", "-n", namespace), 0.2)
 
 
-def flood(port: int, path: str, connections: int, seconds: int, closes: bool) -> float:
+def flood(target: Target, connections: int, seconds: int, closes: bool) -> float:
     """The successful requests per second."""
-    headers = ["-H", "Connection: close"] if closes else []
+    port, path, host = target
+    headers = [f"-HHost: {host}", *(["-HConnection: close"] if closes else [])]
     report = run(["wrk", "-t1", *headers, f"-c{connections}", f"-d{seconds}s", "--timeout=30s", f"http://127.0.0.1:{port}{path}"], Path.cwd())
     sent, refused = (sum(map(int, re.findall(pattern, report))) for pattern in (r"(\d+) requests in", r"3xx responses: (\d+)"))
     return (sent - refused) / seconds
 
 
-def p99_ms(port: int, path: str, seconds: int) -> float:
+def p99_ms(target: Target, seconds: int, closes: bool) -> float:
+    port, path, host = target
     time.sleep(WARM_UP_SECONDS)
     end, samples = time.monotonic() + seconds, list[float]()
     with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
         while (sent := time.monotonic()) < end or len(samples) < 2:
-            connection.request("GET", path)
+            connection.request("GET", path, headers={"Host": host})
             response = connection.getresponse()
             body = response.read()
             samples.append((time.monotonic() - sent) * 1000)
+            if closes:
+                connection.close()
             if response.status != 200:
                 raise RuntimeError(f"a quiet application returned {response.status} {body!r}")
             time.sleep(random.uniform(0, PAUSE_SECONDS_MAX))
@@ -67,10 +94,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("wasmtime", type=absolute)
     parser.add_argument("euston", type=absolute, nargs="+", help="the binaries to compare")
-    parser.add_argument("--floods", nargs="+", choices=KINDS, default=list(KINDS))
+    parser.add_argument("--floods", nargs="+", choices=[*KINDS, SITE], default=[*KINDS, SITE])
     parser.add_argument("--quiet", nargs="+", choices=KINDS, default=list(KINDS), help="version 0.3.0 has only handlers")
     parser.add_argument("--loops", type=int, default=0, help="processes that compute during each flood")
     parser.add_argument("--close", action="store_true", help="the flood opens a connection for each request")
+    parser.add_argument("--quiet-close", action="store_true", help="so do the quiet clients")
+    parser.add_argument("--gateway", action="store_true", help="all clients use Ingresses instead of node ports")
     parser.add_argument("--pods", nargs="+", type=int, default=[1, 20, 100])
     parser.add_argument("--connections", type=int, default=2000)
     parser.add_argument("--seconds", type=int, default=10)
@@ -80,17 +109,18 @@ def main() -> None:
     print(f"| Binary | Flood | Pods | Requests/s | p99, ms: process | {' | '.join(options.quiet)} | Worst ratio |\n|{' --- |' * (6 + len(options.quiet))}")
     with scratch_directory() as scratch, wasmtime_server(options.wasmtime, "hello", scratch) as (_, control), ThreadPoolExecutor(1 + len(KINDS)) as pool:
         for euston in options.euston:
-            with euston_server(euston, scratch) as cluster:
+            gateway = free_port() if options.gateway else None
+            with euston_server(euston, scratch, gateway) as cluster:
                 kubectl(cluster, "create", "namespace", "flood")
-                quiet = [(control, "/"), *(deploy(cluster, kind, "default", 1) for kind in options.quiet)]
+                quiet = [Target(control, "/"), *(deploy(cluster, kind, "default", 1, gateway) for kind in options.quiet)]
                 for kind in options.floods:
                     for pods in options.pods:
-                        target = deploy(cluster, kind, "flood", pods)
+                        target = deploy(cluster, kind, "flood", pods, gateway)
                         with ExitStack() as loops:
                             for _ in range(options.loops):
                                 loops.enter_context(started(["sh", "-c", "while :; do :; done"], scratch))
-                            probes = [pool.submit(p99_ms, *one, options.seconds) for one in quiet]
-                            rate = flood(*target, options.connections, WARM_UP_SECONDS + options.seconds, options.close)
+                            probes = [pool.submit(p99_ms, one, options.seconds, options.quiet_close) for one in quiet]
+                            rate = flood(target, options.connections, WARM_UP_SECONDS + options.seconds, options.close)
                             times = [probe.result() for probe in probes]
                         cells = " | ".join(f"{value:.1f}" for value in [*times, max(times[1:]) / times[0]])
                         print(f"| {euston.name} | {kind} | {pods} | {rate:,.0f} | {cells} |", flush=True)

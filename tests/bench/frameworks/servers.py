@@ -32,10 +32,10 @@ def scratch_directory() -> Iterator[Path]:
 
 
 @contextmanager
-def euston_server(euston: Path, scratch: Path) -> Iterator[Cluster]:
+def euston_server(euston: Path, scratch: Path, gateway: int | None = None) -> Iterator[Cluster]:
     data = Path(tempfile.mkdtemp(dir=scratch))
     ports = [f"--{name}-port={free_port()}" for name in ("api", "agent", "peer")]
-    flags = ["--address=127.0.0.1", "--eviction-hard=", "--ingress-http=off", "--ingress-https=off"]
+    flags = ["--address=127.0.0.1", "--eviction-hard=", f"--ingress-http={gateway or 'off'}", "--ingress-https=off"]
     with started([euston, "server", "--data-dir", data, *ports, *flags], scratch) as pid:
         until("the cluster has a kubeconfig", (data / "kubeconfig").exists, 0.1)
         time.sleep(START_SECONDS)

@@ -13,7 +13,9 @@ use crate::extensions::Admitted;
 use crate::identify;
 use crate::message::{self, ClientTls};
 use crate::podnet::PodNet;
-use crate::server::{Slot, Upgrade, boxed, closing, failure, is_last, with_read_timeout};
+use crate::server::{
+    self, Progress, Slot, Upgrade, boxed, closing, failure, is_last, with_read_timeout,
+};
 use crate::table::{OwnRoute, Service, Use};
 use crate::traffic::RouteFault;
 use euston_gateway::model::{Port, ServicePort, Socket, Target};
@@ -25,6 +27,7 @@ use http::{header, request};
 use hyper::body::Incoming;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio_util::sync::CancellationToken;
 
 /// What all requests of a connection have in common.
@@ -45,6 +48,9 @@ pub(super) struct Connection {
     pub(super) close: CancellationToken,
     /// Counts the connection against the limits while it is in use, including after an upgrade.
     pub(super) slot: Arc<Slot>,
+    pub(super) progress: Arc<Progress>,
+    /// Where the connection continues after the next response. It stays set if the gateway itself responds.
+    pub(super) overflows: AtomicBool,
 }
 
 impl Connection {
@@ -59,6 +65,8 @@ impl Connection {
         let chunked = request.headers().contains_key(header::TRANSFER_ENCODING);
         let version = request.version();
         let response = self.pass_on(request).await;
+        self.progress
+            .on_response(self.overflows.swap(true, Relaxed));
         let is_last = chunked || is_last(self.net.listeners(), version, &response);
         if is_last { closing(response) } else { response }
     }
@@ -216,7 +224,7 @@ impl Connection {
             .send_ingress((&to.namespace, &to.name, &port), client.ip, request)
             .await
         {
-            Ok(response) => from_backend(response),
+            Ok(response) => self.note_backend(response),
             Err(_) if !entry.is_ingress() && !self.exists(to) => {
                 invalid("the route's Service or its port does not exist")
             }
@@ -277,7 +285,19 @@ impl Connection {
             return response;
         }
         let sent = self.net.send_node_port(at, client.ip, request).await;
-        sent.map_or_else(|error| failure(&error), from_backend)
+        sent.map_or_else(
+            |error| failure(&error),
+            |response| self.note_backend(response),
+        )
+    }
+
+    /// Records that a Service has responded, and prepares the response for the client.
+    fn note_backend(&self, response: Response<Body>) -> Response<Body> {
+        let is_crowded = |service| server::is_crowded(self.net.host(), &service);
+        let overflows =
+            server::is_without_guest(&response) && self.slot.service().is_some_and(is_crowded);
+        self.overflows.store(overflows, Relaxed);
+        from_backend(response)
     }
 
     /// Counts the connection for the Service of its request.

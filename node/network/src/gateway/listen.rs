@@ -12,12 +12,13 @@ use crate::listeners::Listeners;
 use crate::message::HEAD_BYTES_MAX;
 use crate::podnet::PodNet;
 use crate::server::{
-    CONNECTION_WINDOW_BYTES, ConnectionLimit, STREAM_WINDOW_BYTES, Slot, TimeoutStream, Trailers,
-    accept,
+    Acceptors, Admit, CONNECTION_WINDOW_BYTES, CROWDED_MIN, ConnectionLimit, Progress,
+    STREAM_WINDOW_BYTES, Slot, TimeoutStream, Trailers,
 };
 use euston_gateway::model::Socket;
 use euston_tls::ResponseBody;
-use futures::future::Abortable;
+use futures::FutureExt;
+use futures::future::{Abortable, BoxFuture};
 use http::Request;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -27,13 +28,13 @@ use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 /// The timeout of a TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -131,7 +132,6 @@ pub struct GatewayConfig {
 pub struct Gateway {
     shared: Arc<Shared>,
     addresses: Vec<IpAddr>,
-    runtime: Handle,
 }
 
 /// What all sockets have in common.
@@ -143,7 +143,7 @@ pub(super) struct Shared {
     ports: [Option<u16>; 2],
     limit: Arc<ConnectionLimit>,
     pub(super) stop: CancellationToken,
-    tasks: TaskTracker,
+    acceptors: Acceptors,
 }
 
 /// How one socket is served.
@@ -182,6 +182,18 @@ impl Gateway {
         routes: Arc<Routes>,
         certificates: Arc<Certificates>,
     ) -> io::Result<Self> {
+        Self::with_overflow(config, net, routes, certificates, Handle::current()).await
+    }
+
+    /// The same, with another runtime for floods of connections.
+    #[doc(hidden)]
+    pub async fn with_overflow(
+        config: GatewayConfig,
+        net: Arc<PodNet>,
+        routes: Arc<Routes>,
+        certificates: Arc<Certificates>,
+        overflow: Handle,
+    ) -> io::Result<Self> {
         let (sockets, at) = (net.listeners(), &config.addresses);
         let http = config.http.listen(sockets, at, 80, 8080).await?;
         let https = config.https.listen(sockets, at, 443, 8443).await?;
@@ -196,7 +208,7 @@ impl Gateway {
             resources: Arc::default(),
             ports: [port(&http), port(&https)],
             stop: CancellationToken::new(),
-            tasks: TaskTracker::new(),
+            acceptors: Acceptors::new(overflow),
         });
         for (socket, listeners) in [(Socket::HTTP, http), (Socket::HTTPS, https)] {
             shared.spawn(
@@ -207,7 +219,6 @@ impl Gateway {
         Ok(Self {
             shared,
             addresses: config.addresses,
-            runtime: Handle::current(),
         })
     }
 
@@ -227,14 +238,14 @@ impl Gateway {
         Sockets::new(
             self.shared.clone(),
             self.addresses.clone(),
-            self.runtime.clone(),
+            self.shared.acceptors.main.clone(),
         )
     }
 
     /// Completes when the last connection has ended, after [`Listeners::hand_over`].
     pub async fn idle(&self) {
-        self.shared.tasks.close();
-        self.shared.tasks.wait().await;
+        self.shared.acceptors.tasks.close();
+        self.shared.acceptors.tasks.wait().await;
     }
 
     /// Stops accepting connections, and waits up to `at_most` for in-flight requests.
@@ -245,30 +256,42 @@ impl Gateway {
     }
 }
 
+struct OpenPort {
+    shared: Arc<Shared>,
+    port: Arc<Port>,
+}
+
+impl Admit for OpenPort {
+    fn listeners(&self) -> &Listeners {
+        self.shared.net.listeners()
+    }
+
+    fn close(&self) -> &CancellationToken {
+        &self.port.close
+    }
+
+    /// A new connection has no namespace, so the gateway is crowded if many have had no response.
+    async fn admit(
+        &self,
+        (stream, peer): (TcpStream, SocketAddr),
+        progress: Arc<Progress>,
+    ) -> (BoxFuture<'static, ()>, bool) {
+        let (shared, port, peer) = (&self.shared, self.port.clone(), peer.ip().to_canonical());
+        let (slot, evicted) = shared.limit.admit(None).await;
+        let serving = (shared.clone()).connection(stream, peer, port, slot, progress);
+        let serving = Abortable::new(serving, evicted).map(drop).boxed();
+        (serving, shared.acceptors.unanswered.count() >= CROWDED_MIN)
+    }
+}
+
 impl Shared {
     /// Not inlined, so that the request path is compiled in this crate and with its optimisation level.
     #[inline(never)]
     pub(super) fn spawn(self: &Arc<Self>, listeners: Vec<TcpListener>, port: Port) {
         let port = Arc::new(port);
         for listener in listeners {
-            self.tasks
-                .spawn(self.clone().accept(listener, port.clone()));
-        }
-    }
-
-    async fn accept(self: Arc<Self>, listener: TcpListener, port: Arc<Port>) {
-        let accepting = async {
-            loop {
-                let (stream, peer) = accept(&listener).await;
-                let (slot, evicted) = self.limit.admit(None).await;
-                let connection =
-                    (self.clone()).connection(stream, peer.ip().to_canonical(), port.clone(), slot);
-                self.tasks.spawn(Abortable::new(connection, evicted));
-            }
-        };
-        tokio::select! {
-            () = self.net.listeners().serve(accepting) => {}
-            () = port.close.cancelled() => {}
+            let (shared, port) = (self.clone(), port.clone());
+            self.acceptors.start(listener, OpenPort { shared, port });
         }
     }
 
@@ -290,6 +313,7 @@ impl Shared {
         peer: IpAddr,
         port: Arc<Port>,
         slot: Arc<Slot>,
+        progress: Arc<Progress>,
     ) -> Option<()> {
         // Responses are written whole; waiting to coalesce them only adds latency.
         let _ = stream.set_nodelay(true);
@@ -311,6 +335,8 @@ impl Shared {
             // Polling a token locks it, so each connection has its own.
             close: port.close.child_token(),
             slot,
+            progress,
+            overflows: AtomicBool::new(true),
         };
         match &port.tls {
             None => serve(stream, connection).await,

@@ -1,10 +1,10 @@
 //! Serves a client's connection to a node port, as requests or as bytes.
 
-use super::{DRAIN_MAX, ListeningPort};
+use super::{DRAIN_MAX, ListeningPort, tenant};
 use crate::body::{Body, holding};
 use crate::identify;
 use crate::server::{
-    self, Slot, Switched, TimeoutStream, Upgrade, closing, failure, with_read_timeout,
+    self, Progress, Slot, Switched, TimeoutStream, Upgrade, closing, failure, with_read_timeout,
 };
 use crate::socket_table::carry;
 use crate::table::Use;
@@ -29,6 +29,7 @@ pub(super) async fn serve(
     port: ListeningPort,
     close: CancellationToken,
     slot: Arc<Slot>,
+    progress: Arc<Progress>,
 ) {
     // Responses are written whole; waiting to coalesce them only adds latency.
     let _ = stream.set_nodelay(true);
@@ -59,6 +60,7 @@ pub(super) async fn serve(
         client,
         forwarded_for,
         switched: Switched::default(),
+        progress,
     });
     let stream = TimeoutStream::new(stream);
     let upload = stream.upload();
@@ -67,6 +69,9 @@ pub(super) async fn serve(
         let (connection, busy) = (connection.clone(), slot.busy());
         async move {
             let response = connection.respond(request).await;
+            connection
+                .progress
+                .on_response(connection.overflows(&response));
             Ok::<_, Infallible>(response.map(|body| holding(body, busy)))
         }
     });
@@ -113,9 +118,17 @@ struct Connection {
     client: IpAddr,
     forwarded_for: HeaderValue,
     switched: Switched,
+    progress: Arc<Progress>,
 }
 
 impl Connection {
+    /// Whether the connection continues on the overflow runtime.
+    fn overflows(&self, response: &Response<Body>) -> bool {
+        let ListeningPort { net, at, purpose } = &self.port;
+        server::is_without_guest(response)
+            && server::is_crowded(net.host(), &tenant(net, (*at, *purpose)))
+    }
+
     async fn respond(&self, mut request: Request<Incoming>) -> Response<Body> {
         let ListeningPort { net, at, .. } = &self.port;
         let service = || Some(net.table().at(*at, Use::Connections)?.0);

@@ -4,25 +4,22 @@
 //! removing an endpoint loses no connection and no request. So are those to a Service's HTTP ports.
 //! Other guests that listen on sockets get the connection itself.
 
-mod acceptor;
+mod admit;
 mod connection;
-mod placement;
 
 use crate::body::{Body, plain};
 use crate::listeners::SocketKey;
 use crate::podnet::PodNet;
-use crate::server::{self, ConnectionLimit, TimeoutStream};
+use crate::server::{self, Acceptors, ConnectionLimit, TimeoutStream};
 use crate::table::{Service, Use};
 use crate::workload::Workload;
-use acceptor::{Acceptor, Runtimes};
+use admit::OpenPort;
 use ahash::{AHashMap, AHashSet};
 use euston_platform::descriptors::{self, Class};
 use euston_shares::Tenant;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use parking_lot::Mutex;
-use placement::Arrivals;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
@@ -97,11 +94,11 @@ impl NodePorts {
         events: mpsc::Sender<NodePortEvent>,
         overflow: Handle,
     ) -> Self {
-        let main = Handle::current();
-        net.relay().set_guests(main.clone());
+        let acceptors = Acceptors::new(overflow);
+        net.relay().set_guests(acceptors.main.clone());
         net.table().set_own(&config.addresses, &config.not);
         net.gateway_ports().open(&config.not);
-        let (shutdown, connections) = (CancellationToken::new(), TaskTracker::new());
+        let (shutdown, connections) = (CancellationToken::new(), acceptors.tasks.clone());
         let supervisor = Supervisor {
             limit: ConnectionLimit::new(config.connections_max, net.host()),
             config,
@@ -109,9 +106,7 @@ impl NodePorts {
             events,
             open: AHashMap::new(),
             attempts: watch::Sender::default(),
-            connections: connections.clone(),
-            runtimes: Runtimes { main, overflow },
-            arrivals: Arc::default(),
+            acceptors,
         };
         let attempts = supervisor.attempts.subscribe();
         let task = tokio::spawn(supervisor.run(shutdown.clone()));
@@ -160,9 +155,7 @@ struct Supervisor {
     limit: Arc<ConnectionLimit>,
     open: AHashMap<Port, CancellationToken>,
     attempts: watch::Sender<Attempts>,
-    connections: TaskTracker,
-    runtimes: Runtimes,
-    arrivals: Arc<Mutex<Arrivals>>,
+    acceptors: Acceptors,
 }
 
 impl Supervisor {
@@ -180,8 +173,8 @@ impl Supervisor {
         for (_, close) in self.open.drain() {
             close.cancel();
         }
-        self.connections.close();
-        self.connections.wait().await;
+        self.acceptors.tasks.close();
+        self.acceptors.tasks.wait().await;
     }
 
     /// Opens and closes listeners until they are those of the table; `false` if one cannot be
@@ -264,7 +257,7 @@ impl Supervisor {
             let socket = net.listeners().udp(at).await?;
             self.admit(&socket, (at, purpose))?;
             let serving = net.sockets().clone().serve_datagrams(socket, at);
-            self.connections.spawn(async move {
+            self.acceptors.tasks.spawn(async move {
                 let _permit = permit;
                 tokio::select! {
                     () = net.listeners().serve(serving) => {}
@@ -276,16 +269,13 @@ impl Supervisor {
         let port = ListeningPort { net, at, purpose };
         let listener = self.net.listeners().tcp(at).await?;
         self.admit(&listener, (at, purpose))?;
-        let acceptor = Acceptor {
+        let port = OpenPort {
             port,
             _permit: permit,
             limit: self.limit.clone(),
             close,
-            connections: self.connections.clone(),
-            runtimes: self.runtimes.clone(),
-            arrivals: self.arrivals.clone(),
         };
-        acceptor.start(listener);
+        self.acceptors.start(listener, port);
         Ok(())
     }
 

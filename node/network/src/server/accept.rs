@@ -291,6 +291,12 @@ impl Slot {
         has_room
     }
 
+    /// The Service for which the connection counts.
+    pub(crate) fn service(&self) -> Option<Tenant> {
+        let activity = self.shared.activity.lock();
+        Some(activity.holder.as_ref()?.0.clone())
+    }
+
     pub(crate) fn busy(self: &Arc<Self>) -> Busy {
         self.shared.activity.lock().requests += 1;
         Busy(self.clone())

@@ -1,13 +1,19 @@
 //! Serves HTTP on incoming connections, in front of the pod network.
 
 mod accept;
+mod acceptor;
 mod head_timer;
 mod linger;
+mod placement;
+mod progress;
 mod timeouts;
 mod trailers;
 mod upgrade;
 
 pub(crate) use accept::{ConnectionLimit, Slot, accept};
+pub(crate) use acceptor::{Acceptors, Admit};
+pub(crate) use placement::{CROWDED_MIN, is_crowded};
+pub(crate) use progress::{Progress, is_without_guest};
 pub(crate) use timeouts::{TimeoutStream, with_read_timeout};
 pub(crate) use trailers::Trailers;
 pub(crate) use upgrade::{Switched, Upgrade};

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 
 /// Echoes the request's URI, headers and body.
 struct Mirror;
@@ -95,6 +96,15 @@ fn add_service(net: &PodNet, (name, address): (&str, &str), endpoint: SocketAddr
 
 /// A gateway whose Ingress leads every host to the Service `web`, whose only endpoint is at this address.
 async fn shop(endpoint: SocketAddr, is_pod: bool) -> Shop {
+    shop_with(endpoint, is_pod, 16, Handle::current()).await
+}
+
+async fn shop_with(
+    endpoint: SocketAddr,
+    is_pod: bool,
+    connections_max: usize,
+    overflow: Handle,
+) -> Shop {
     let net = Arc::new(PodNet::new(
         PodNetConfig {
             node_name: "n1".into(),
@@ -118,11 +128,17 @@ async fn shop(endpoint: SocketAddr, is_pod: bool) -> Shop {
         // Any port that is free.
         http: ListenPort::Fixed(0),
         https: ListenPort::Off,
-        connections_max: 16,
+        connections_max,
     };
-    let gateway = Gateway::start(config, net.clone(), routes.clone(), Arc::new(shown))
-        .await
-        .unwrap();
+    let gateway = Gateway::with_overflow(
+        config,
+        net.clone(),
+        routes.clone(),
+        Arc::new(shown),
+        overflow,
+    )
+    .await
+    .unwrap();
     let http = SocketAddr::new(address, gateway.http().unwrap());
     Shop {
         net,

@@ -29,6 +29,7 @@ use gateway::GatewaySync;
 use secrets::SecretSync;
 use sockets::SocketSync;
 use std::sync::Arc;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -46,7 +47,11 @@ pub(crate) struct NetworkSync {
 
 impl NetworkSync {
     /// Opens the gateway's ports. It responds with 503 until it has its routes, and no request reaches a pod before the policies are known.
-    pub(crate) async fn open(config: &AgentConfig, net: &Arc<PodNet>) -> Result<Self, AgentError> {
+    pub(crate) async fn open(
+        config: &AgentConfig,
+        net: &Arc<PodNet>,
+        overflow: Handle,
+    ) -> Result<Self, AgentError> {
         net.policies().set_known(false);
         let routes = Arc::new(Routes::default());
         routes.set_loading(true);
@@ -59,7 +64,13 @@ impl NetworkSync {
             https: config.ingress_https,
             connections_max: CONNECTIONS_MAX,
         };
-        let gateway = Gateway::start(wished, net.clone(), routes.clone(), certificates.clone());
+        let gateway = Gateway::with_overflow(
+            wished,
+            net.clone(),
+            routes.clone(),
+            certificates.clone(),
+            overflow,
+        );
         Ok(Self {
             gateway: gateway.await.map_err(AgentError::Gateway)?,
             loaded: CancellationToken::new(),

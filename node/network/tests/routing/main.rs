@@ -4,6 +4,8 @@
 // A test crate: the exemption of tests in clippy.toml does not reach its helpers.
 #![allow(clippy::unwrap_used)]
 
+mod overflow;
+
 use async_trait::async_trait;
 use euston_network::{
     Body, Caller, EgressClient, HttpHandler, NodePorts, NodePortsConfig, OutsideConfig, PodNet,
@@ -770,79 +772,4 @@ async fn a_request_that_an_external_endpoint_refuses_goes_to_another() {
         get(&net, "http://web/").await,
         Err(SendError::Refused { .. })
     ));
-}
-
-/// Responds with the name of its thread.
-struct ThreadName;
-
-#[async_trait]
-impl HttpHandler for ThreadName {
-    async fn handle(&self, _: Request<Body>) -> Result<Response<Body>, Undelivered> {
-        let name = std::thread::current().name().unwrap().to_owned();
-        Ok(Response::new(full(name)))
-    }
-}
-
-#[tokio::test]
-async fn a_flood_of_connections_moves_to_other_threads_and_back() {
-    let overflow = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .thread_name("overflow")
-        .enable_all()
-        .build()
-        .unwrap();
-    let handle = overflow.handle().clone();
-    // Dropping a runtime in a task would panic.
-    std::mem::forget(overflow);
-    let (net, address) = (net(), ip("127.80.0.2"));
-    let free = [(); 2].map(|()| std::net::TcpListener::bind((address, 0)).unwrap());
-    let [web, neighbour] = free.map(|listener| listener.local_addr().unwrap());
-    let config = NodePortsConfig {
-        addresses: vec![address],
-        connections_max: 1000,
-        not: Vec::new(),
-    };
-    let events = tokio::sync::mpsc::channel(1).0;
-    let node_ports = NodePorts::with_overflow(config, net.clone(), events, handle);
-    let spec = |ip: &str, at: SocketAddr| json!({"type": "NodePort", "clusterIP": ip, "ports": [{"port": 80, "nodePort": at.port()}]});
-    service(&net, spec("10.96.0.7", web));
-    endpoints(&net, &[("10.128.0.2", "n1")]);
-    net.listen(ip("10.128.0.2"), 8080, Arc::new(ThreadName))
-        .unwrap();
-    node_ports.listening(web).await.unwrap();
-    let overflows = async || {
-        let answer = raw(
-            web,
-            "GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n",
-        )
-        .await;
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
-        answer.ends_with("\r\noverflow")
-    };
-    let until = async |expect: bool| {
-        let reached = async {
-            while overflows().await != expect {
-                (0..10).for_each(|_| drop(std::net::TcpStream::connect(web).unwrap()));
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(60), reached)
-            .await
-            .unwrap();
-    };
-    let crowd = || Vec::from_iter((0..130).map(|_| std::net::TcpStream::connect(web).unwrap()));
-    let mut idle = crowd();
-    let object = json!({"metadata": {"namespace": "quiet", "name": "web"}, "spec": spec("10.96.0.8", neighbour)});
-    net.table()
-        .apply_service(&serde_json::from_value(object).unwrap());
-    node_ports.listening(neighbour).await.unwrap();
-    for _ in 0..2 {
-        until(true).await;
-        idle.clear();
-        until(false).await;
-        idle = crowd();
-    }
-    until(true).await;
-    drop(idle);
-    node_ports.shutdown(Duration::from_secs(60)).await;
-    assert!(std::net::TcpStream::connect(web).is_err());
 }

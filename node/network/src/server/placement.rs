@@ -3,17 +3,25 @@
 //! Accepting, refusing and closing connections runs no guest, so the fair scheduling of guests cannot limit it. A flood of connections
 //! therefore gets other threads. Clients that keep their connections do not: a socket server would lose a fifth of its rate.
 
+use crate::host::Host;
+use euston_shares::Tenant;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The period over which arrivals are counted, and for which a namespace stays crowded, because a flood's count varies.
+/// The period over which arrivals are counted, and for which a port stays crowded, because a flood's count varies.
 const PERIOD: Duration = Duration::from_secs(1);
 /// The least connections in a period that count as many arrivals.
 const ARRIVALS_MIN: usize = 100;
-/// The least sockets of a crowded namespace.
-const CROWDED_MIN: usize = 128;
+/// The least connections that make a crowd.
+pub(crate) const CROWDED_MIN: usize = 128;
 
-/// Counts the new connections of all node ports, so that dividing a flood among Services gains nothing.
+/// Whether a Service's namespace has many sockets, and another namespace has any.
+pub(crate) fn is_crowded(host: &Host, service: &Tenant) -> bool {
+    let (own, others) = host.sockets_held(service);
+    own >= CROWDED_MIN && others > 0
+}
+
+/// Counts the new connections of a group of ports, so that dividing a flood among Services gains nothing.
 #[derive(Default)]
 pub(super) struct Arrivals {
     /// The start of the current period, which is its first arrival.
@@ -43,14 +51,9 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    /// The state after a connection. `own` and `others` are the sockets of the port's namespace and of all other namespaces.
-    pub(super) fn after(
-        self,
-        now: Instant,
-        many_arrive: bool,
-        (own, others): (usize, usize),
-    ) -> Self {
-        let crowded_at = match own >= CROWDED_MIN && others > 0 {
+    /// The state after a connection.
+    pub(super) fn after(self, now: Instant, many_arrive: bool, is_crowded: bool) -> Self {
+        let crowded_at = match is_crowded {
             true => Some(now),
             false => self.crowded_at.filter(|at| now - *at < PERIOD),
         };
@@ -66,35 +69,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_lasting_flood_beside_neighbours_overflows() {
+    fn only_a_lasting_flood_overflows() {
         let (mut now, mut arrivals, mut port) =
             (Instant::now(), Arrivals::default(), Placement::default());
-        for (name, count, gap_micros, held, expect) in [
-            ("many clients connect once", 2000, 200, (2000, 1), false),
-            ("a later client", 1, 5_000_000, (2000, 1), false),
-            ("clients come slowly", 100, 50_000, (2000, 1), false),
-            ("a flood", 2000, 1000, (2000, 1), true),
-            ("a short lull", 500, 1000, (10, 1), true),
-            (
-                "a quiet namespace beside a flood",
-                2000,
-                1000,
-                (10, 2000),
-                false,
-            ),
-            ("no neighbour", 2000, 1000, (2000, 0), false),
-            ("a flood again", 1, 1000, (2000, 1), true),
+        for (name, count, gap_micros, is_crowded, expect) in [
+            ("many clients connect once", 2000, 200, true, false),
+            ("a later client", 1, 5_000_000, true, false),
+            ("clients come slowly", 100, 50_000, true, false),
+            ("a flood", 2000, 1000, true, true),
+            ("a short lull", 500, 1000, false, true),
+            ("a quiet port beside a flood", 2000, 1000, false, false),
+            ("a flood again", 1, 1000, true, true),
             (
                 "only its open connections remain",
                 1,
                 2_000_000,
-                (2000, 1),
+                true,
                 false,
             ),
         ] {
             for _ in 0..count {
                 now += Duration::from_micros(gap_micros);
-                port = port.after(now, arrivals.record(now), held);
+                port = port.after(now, arrivals.record(now), is_crowded);
             }
             assert_eq!(port.overflows, expect, "{name}");
         }
