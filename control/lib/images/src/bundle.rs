@@ -89,14 +89,18 @@ impl Summary {
         summary.has_program_layer = dir.join(PROGRAM).exists();
         let root = dir.join(ROOT);
         let parts = [PROGRAM, ROOT, SPIN].map(|name| dir.join(name));
-        let mut pending: Vec<_> = parts.into_iter().filter(|path| path.exists()).collect();
-        while let Some(path) = pending.pop() {
-            let (metadata, before) = (path.symlink_metadata()?, pending.len());
+        let mut pending = Vec::new();
+        for path in parts.into_iter().filter(|path| path.exists()) {
+            pending.push((path.symlink_metadata()?, path));
+        }
+        while let Some((metadata, path)) = pending.pop() {
+            let before = pending.len();
             if metadata.is_dir() {
                 for entry in fs::read_dir(&path)? {
-                    pending.push(entry?.path());
+                    let entry = entry?;
+                    pending.push((entry.metadata()?, entry.path()));
                 }
-                pending[before..].sort_by(|a, b| b.as_os_str().cmp(a.as_os_str()));
+                pending[before..].sort_by(|(_, a), (_, b)| b.as_os_str().cmp(a.as_os_str()));
             }
             let is_new_file = metadata.is_file() && inodes.insert(metadata.ino());
             if is_new_file {
@@ -163,6 +167,15 @@ impl Bundle {
             ));
         }
         Self::with(dir, metadata)
+    }
+
+    /// The same bundle after its directory was renamed. Unlike [`Self::open`], it does not check each file.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    #[doc(hidden)]
+    pub fn moved_to(self, dir: &Path) -> io::Result<Self> {
+        Self::with(dir, self.metadata)
     }
 
     fn with(dir: &Path, metadata: Metadata) -> io::Result<Self> {

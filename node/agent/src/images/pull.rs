@@ -4,6 +4,7 @@ use super::store::{Access, bundle_of};
 use super::{ImageFailure, LONG_BYTES, LoadedImage, LocalImage, PULL_TIMEOUT, PodEvents, Shared};
 use bytes::Bytes;
 use euston_images::{Credential, Digest, Found, ImageError, Keyring, Reference};
+use euston_runtime::disk::on_disk;
 use euston_shares::Tenant;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -202,7 +203,9 @@ impl Shared {
             .keep_directory(dir.path().to_owned(), content, bundle.bytes())
             .await;
         kept.map_err(|e| ImageFailure::pull(name, e))?;
-        let loaded = self.load(content, tenant).await;
-        loaded.ok_or_else(|| ImageFailure::pull(name, "its unpacked files cannot be read"))
+        let stored = self.store.path(content);
+        let moved = async { on_disk(move || bundle.moved_to(&stored)).await? };
+        let bundle = moved.await.map_err(|e| ImageFailure::pull(name, e))?;
+        Ok(LoadedImage::Bundle(self.cache_bundle(content, bundle)))
     }
 }

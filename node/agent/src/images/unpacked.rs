@@ -83,8 +83,12 @@ impl Shared {
         let dir = self.store.path(content);
         let bundle = on_disk(move || Bundle::open(&dir)).await.ok()?;
         let warn = |error: &_| tracing::warn!(content, %error, "an unpacked image is damaged");
+        Some(self.cache_bundle(content, bundle.inspect_err(warn).ok()?))
+    }
+
+    pub(super) fn cache_bundle(self: &Arc<Self>, content: &str, bundle: Bundle) -> Arc<Unpacked> {
         let unpacked = Unpacked {
-            bundle: bundle.inspect_err(warn).ok()?,
+            bundle,
             is_suspect: AtomicBool::new(false),
             content: content.to_owned(),
             images: Arc::downgrade(self),
@@ -96,12 +100,10 @@ impl Shared {
         if bundles.len() >= super::IDLE_MAX {
             bundles.retain(|_, open| Arc::strong_count(open) > 1);
         }
-        Some(
-            bundles
-                .entry(content.to_owned())
-                .or_insert(Arc::new(unpacked))
-                .clone(),
-        )
+        bundles
+            .entry(content.to_owned())
+            .or_insert(Arc::new(unpacked))
+            .clone()
     }
 
     pub(super) fn bundle_in_use(&self, content: &str) -> bool {

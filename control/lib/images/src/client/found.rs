@@ -196,7 +196,7 @@ impl Found {
     }
 
     /// The same, but links the layers that `base` has. The registry is not asked whether the caller may read those, so `base` must
-    /// come from the same repository. `on_program` gets a downloaded and verified program and its size, if files are to follow.
+    /// come from the same repository. `on_program` gets a downloaded and verified program and its size, if the image also has files.
     ///
     /// # Errors
     /// As [`Found::unpack`].
@@ -288,32 +288,32 @@ impl Found {
     ) -> BoxFuture<'a, Result<(), ImageError>> {
         Box::pin(async move {
             let reader = &self.reader;
-            let mut builder = new_builder(reader, dir.to_owned()).await?;
+            let builder = new_builder(reader, dir.to_owned()).await?;
             let program = self.parts.program.clone();
             let is_linked = (base.zip(program.as_ref()))
                 .is_some_and(|(base, layer)| rootfs::reuse::link_program(base, layer, dir));
-            let mut stored = None;
-            if let Some(layer) = program.as_ref().filter(|_| !is_linked) {
-                let store = move |content: &mut dyn Read| {
-                    let id = builder.store(content, None)?;
-                    let file = File::open(builder.path(id)).map_err(UnpackError::Write)?;
-                    Ok((builder, Some(id), file))
-                };
-                let file;
-                (builder, stored, file) = reader.open(layer, store).await?;
-                if !self.parts.files.is_empty() {
-                    on_program(file, layer.size);
+            let download = async {
+                if let Some(layer) = program.as_ref().filter(|_| !is_linked) {
+                    let file = download_to(reader, layer, dir.join(bundle::PROGRAM)).await?;
+                    if !self.parts.files.is_empty() {
+                        on_program(file, layer.size);
+                    }
                 }
-            }
-            let builder = apply_layers(reader, &self.parts.files, builder, base).await?;
+                Ok(())
+            };
+            // Neither cancels the other, whose thread could still create files while the directory is removed.
+            let (downloaded, builder) = tokio::join!(
+                download,
+                apply_layers(reader, &self.parts.files, builder, base)
+            );
+            let builder = downloaded.and(builder)?;
             let (dir, config) = (dir.to_owned(), self.config.clone());
             let write = move || {
                 builder.write(&dir.join(bundle::ROOT))?;
                 if let Some(layer) = &program {
-                    builder.record(&dir, layer).map_err(UnpackError::Write)?;
+                    return builder.record(&dir, layer).map_err(UnpackError::Write);
                 }
-                match stored.or(builder.bare_program) {
-                    _ if is_linked => Ok(()),
+                match builder.bare_program {
                     Some(file) => fs::rename(builder.path(file), dir.join(bundle::PROGRAM))
                         .map_err(UnpackError::Write),
                     None => spin::convert_file_system(&dir, &config),
@@ -375,6 +375,20 @@ impl Found {
             contents,
         })
     }
+}
+
+/// Returns the new file, opened for reading.
+async fn download_to(
+    reader: &Reader,
+    layer: &Descriptor,
+    path: PathBuf,
+) -> Result<File, ImageError> {
+    let store = move |content: &mut dyn Read| {
+        let mut file = File::create_new(&path).map_err(UnpackError::Write)?;
+        rootfs::copy(content, &mut file)?;
+        File::open(path).map_err(UnpackError::Write)
+    };
+    reader.open(layer, store).await
 }
 
 async fn new_builder(reader: &Reader, scratch: PathBuf) -> Result<Builder, ImageError> {

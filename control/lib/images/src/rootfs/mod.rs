@@ -24,7 +24,7 @@ use crate::layout::Descriptor;
 pub(crate) use error::UnpackError;
 use tree::{Change, FileId, Node, Tree};
 
-/// File contents of all layers together, including files that later layers remove.
+/// File contents of all layers but the program's, including files that later layers remove.
 const BYTES_MAX: u64 = 4 << 30;
 /// Regular files of all layers together.
 const FILES_MAX: usize = 2 * tree::ENTRIES_MAX;

@@ -50,6 +50,8 @@ pub(crate) struct Tree {
     nodes: BTreeMap<PathBuf, Node>,
     names_bytes: usize,
     lookups: Cell<usize>,
+    /// Until a symbolic link is added, resolving a path needs no search.
+    has_had_links: bool,
 }
 
 struct Resolved {
@@ -162,6 +164,7 @@ impl Tree {
         self.names_bytes += path.as_os_str().len();
         if let Node::Symlink(target) = &node {
             self.names_bytes += target.as_os_str().len();
+            self.has_had_links = true;
         }
         self.nodes.insert(path, node);
         if self.nodes.len() > ENTRIES_MAX || self.names_bytes > NAMES_BYTES_MAX {
@@ -208,7 +211,9 @@ impl Tree {
                 Component::ParentDir => needs_chroot |= !path.pop(),
                 Component::Normal(name) => {
                     path.push(name);
-                    if let Some(Node::Symlink(target)) = self.nodes.get(&path) {
+                    if self.has_had_links
+                        && let Some(Node::Symlink(target)) = self.nodes.get(&path)
+                    {
                         hops += 1;
                         if hops > HOPS_MAX {
                             return Ok(None);
