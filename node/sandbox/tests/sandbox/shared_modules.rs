@@ -2,8 +2,9 @@
 
 use crate::common::{ended, new_runtime, runtime_in, spec, wat};
 use bytes::Bytes;
-use euston_sandbox::{Entry, Image, Runtime};
+use euston_sandbox::{CodeRequest, CodeSource, Entry, Image, Runtime};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// A command that exits with the first byte of its snapshot, and overwrites that. `first` runs before.
 fn application(code: u8, first: &str) -> Bytes {
@@ -62,4 +63,37 @@ async fn an_engine_that_needs_its_data_segments_is_compiled_whole() {
     let (runtime, _dir) = new_runtime();
     let image = runtime.prepare(application(1, "data.drop 0")).await;
     assert_eq!(exit_code(&runtime, &image.unwrap()).await, 1);
+}
+
+/// Has no code, and counts the requests for modules and for components.
+#[derive(Default)]
+struct Server([AtomicUsize; 2]);
+
+#[async_trait::async_trait]
+impl CodeSource for Server {
+    async fn find(&self, request: &CodeRequest) -> Option<Bytes> {
+        self.compile(request).await
+    }
+
+    async fn compile(&self, request: &CodeRequest) -> Option<Bytes> {
+        // The header's layer.
+        self.0[usize::from(request.wasm[6])].fetch_add(1, Relaxed);
+        None
+    }
+}
+
+#[tokio::test]
+async fn servers_are_asked_for_an_engine_but_not_for_a_snapshot() {
+    let ((runtime, _dir), server) = (new_runtime(), Arc::<Server>::default());
+    let runtime = runtime.with_code_source(server.clone());
+    // A custom section of 512 KiB.
+    let wasm = [
+        &application(1, "")[..],
+        &[0, 0x80, 0x80, 0x20],
+        &vec![0; 1 << 19],
+    ]
+    .concat();
+    let image = runtime.prepare(wasm.into()).await.unwrap();
+    assert_eq!(exit_code(&runtime, &image).await, 1);
+    assert_eq!(server.0.each_ref().map(|count| count.load(Relaxed)), [1, 0]);
 }

@@ -23,6 +23,8 @@ const LITTLE_VALUES: u64 = 500_000;
 /// million take hours.
 const MUCH_BYTES: usize = 8 << 20;
 const MUCH_VALUES: u64 = 1_000_000;
+/// The same size for a binary that is nearly all data, which the compiler only copies.
+const MUCH_SNAPSHOT_BYTES: usize = 64 << 20;
 /// The cost of a variable in a loop, relative to one in a branch.
 const LOOP_WEIGHT: u64 = 75;
 /// Variables that a function may have, parameters included; code with more is refused by the compiler.
@@ -45,6 +47,15 @@ impl CompileCost {
     /// Estimates the cost of a module or component. Invalid code is left for the compiler to
     /// report.
     pub(crate) fn of(wasm: &[u8]) -> Self {
+        Self::estimate(wasm, MUCH_BYTES)
+    }
+
+    /// The same for one that has little code.
+    pub(crate) fn of_snapshot(wasm: &[u8]) -> Self {
+        Self::estimate(wasm, MUCH_SNAPSHOT_BYTES)
+    }
+
+    fn estimate(wasm: &[u8], much_bytes: usize) -> Self {
         let mut count = Count::default();
         let (mut all, mut most, mut longest) = (0, 0, 0);
         for part in Parser::new(0).parse_all(wasm).map_while(Result::ok) {
@@ -66,7 +77,7 @@ impl CompileCost {
             wasm.len() <= LITTLE_BYTES && longest <= LITTLE_FUNCTION_BYTES && all <= LITTLE_VALUES;
         match little {
             true => Self::Little,
-            false if wasm.len() >= MUCH_BYTES || most > MUCH_VALUES => Self::Much,
+            false if wasm.len() >= much_bytes || most > MUCH_VALUES => Self::Much,
             false => Self::Some,
         }
     }
@@ -182,6 +193,12 @@ mod tests {
         let wasm = wat::parse_str(text).expect("it is WebAssembly");
         let case = format!("{loops} loops, {branches} branches, {variables} variables");
         assert_eq!(CompileCost::of(&wasm), expect, "{case}");
+    }
+
+    #[test]
+    fn a_snapshot_does_not_queue_with_long_compilations() {
+        let costs = [30, 64].map(|mib| CompileCost::of_snapshot(&vec![0; mib << 20]));
+        assert_eq!(costs, [CompileCost::Some, CompileCost::Much]);
     }
 
     #[test]

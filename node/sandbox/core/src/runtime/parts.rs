@@ -8,6 +8,7 @@ use crate::image::compile::{self, Job, Need, Tier};
 use crate::image::cost::{CompileCost, LITTLE_BYTES};
 use crate::image::modules::SharedModule;
 use crate::image::shared::{CodeKey, CodeRequest};
+use crate::image::split::Split;
 use bytes::Bytes;
 use std::io::Read;
 use std::sync::atomic::Ordering;
@@ -20,6 +21,8 @@ pub(super) struct Part {
     /// Its name in the cache. That of a whole image is the digest of its binary before it was adapted.
     key: blake3::Hash,
     is_component: bool,
+    /// It is nearly all data. Sending it to a server and back would be slower, and would displace engines from the server's cache.
+    is_snapshot: bool,
 }
 
 impl Part {
@@ -28,6 +31,15 @@ impl Part {
             wasm: wasm.clone(),
             key,
             is_component: wasmparser::Parser::is_component(wasm),
+            is_snapshot: false,
+        }
+    }
+
+    /// The rest of the image with this digest.
+    pub(super) fn rest(split: &Split, digest: blake3::Hash) -> Self {
+        Self {
+            is_snapshot: split.rest_code_bytes <= LITTLE_BYTES,
+            ..Self::new(&split.rest, rest_key(digest))
         }
     }
 }
@@ -109,7 +121,7 @@ impl Runtime {
         if let Some(error) = host.refusals.of(&part.key) {
             return Err(error);
         }
-        let remote = match &self.source {
+        let remote = match self.source.as_ref().filter(|_| !part.is_snapshot) {
             Some(source) => Some((source, host.code_request(wasm.clone()).await?)),
             None => None,
         };
@@ -119,7 +131,11 @@ impl Runtime {
         {
             return Ok(Fetched::Code(code));
         }
-        let effort = host.blocking(move || Ok(CompileCost::of(&wasm))).await?;
+        let estimate = match part.is_snapshot {
+            true => CompileCost::of_snapshot,
+            false => CompileCost::of,
+        };
+        let effort = host.blocking(move || Ok(estimate(&wasm))).await?;
         let is_costly = matches!(effort, CompileCost::Some | CompileCost::Much);
         if let Some((source, request)) = remote.as_ref().filter(|_| is_costly)
             && let Some(code) = host.adopt(source.compile(request).await, part).await

@@ -89,7 +89,7 @@ impl Runtime {
                 .await?;
             imports.modules.push((one.import.clone(), module));
         }
-        let rest = Part::new(&split.rest, rest_key(digest));
+        let rest = Part::rest(split, digest);
         let code = match self.inner.find(&rest).await? {
             Some(code) => code,
             None => self.obtain(&rest, need).await?,

@@ -44,7 +44,7 @@ fn answer() -> io::Result<()> {
     };
     // Before the first untrusted byte.
     confine()?;
-    let mut wasm = Vec::new();
+    let mut wasm = Vec::with_capacity(request.wasm_bytes.try_into().unwrap_or(0));
     let read = (&mut parent)
         .take(request.wasm_bytes)
         .read_to_end(&mut wasm)?;

@@ -36,6 +36,8 @@ const DEPTH_MAX: usize = 8;
 pub(crate) struct Split {
     /// The component without `modules`, which it imports.
     pub(crate) rest: Bytes,
+    /// The size of the functions in `rest`.
+    pub(crate) rest_code_bytes: usize,
     pub(crate) modules: Vec<Extracted>,
     pub(crate) memories: Memories,
 }
@@ -68,10 +70,12 @@ pub(super) fn split_from(wasm: &Bytes, code_bytes_min: usize) -> Option<Split> {
         modules: Vec::new(),
         memories: Memories::default(),
         has_interpreter: false,
+        rest_code_bytes: 0,
     };
     let rest = splitter.component(wasm)?.into();
     splitter.has_interpreter.then_some(Split {
         rest,
+        rest_code_bytes: splitter.rest_code_bytes,
         modules: splitter.modules,
         memories: splitter.memories,
     })
@@ -85,6 +89,7 @@ struct Splitter<'a> {
     modules: Vec<Extracted>,
     memories: Memories,
     has_interpreter: bool,
+    rest_code_bytes: usize,
 }
 
 /// A component that is being rewritten. Its lists are by original index, and an entry is `None` once it has been instantiated.
@@ -105,8 +110,11 @@ impl Splitter<'_> {
         if !Parser::is_component(wasm) || self.scopes.len() == DEPTH_MAX {
             return None;
         }
+        // Growing would copy the snapshot.
+        let mut output = Vec::with_capacity(wasm.len());
+        output.extend(wasm.get(..HEADER_BYTES)?);
         self.scopes.push(Scope {
-            output: wasm.get(..HEADER_BYTES)?.to_vec(),
+            output,
             ..Scope::default()
         });
         for (id, body) in sections(wasm)? {
@@ -136,6 +144,7 @@ impl Splitter<'_> {
         }
         let indices =
             if module.code_bytes() < self.code_bytes_min || self.modules.len() == MODULES_MAX {
+                self.rest_code_bytes += module.code_bytes();
                 (
                     self.scopes.last_mut()?.add_module(MODULE_SECTION, wasm),
                     None,
