@@ -161,7 +161,9 @@ impl Agent {
         if config.expose_loopback {
             table.allow_host();
         }
-        let transport = Arc::new(Transport::new(outbound, runtime.threads().clone()));
+        let overflow = runtime.overflow_threads().clone();
+        let transport = Transport::new(outbound, runtime.threads().clone(), overflow.clone());
+        let transport = Arc::new(transport);
         let net = Arc::new(PodNet::new(
             PodNetConfig {
                 node_name: config.node_name.clone(),
@@ -197,7 +199,6 @@ impl Agent {
         net.traffic().set_enabled(config.workload_metrics);
         // External traffic goes to guests, so it is served on their threads.
         let beside_guests = runtime.threads().clone();
-        let overflow = runtime.overflow_threads().clone();
         let network_sync = NetworkSync::open(&config, &net, overflow.clone());
         let network_sync = TokioContext::new(network_sync, beside_guests.clone()).await?;
         let (http, https) = network_sync.ports();
@@ -217,7 +218,7 @@ impl Agent {
         };
         let node_ports = {
             let _there = beside_guests.enter();
-            NodePorts::with_overflow(node_ports, net.clone(), port_events, overflow)
+            NodePorts::with_overflow(node_ports, net.clone(), port_events, overflow.clone())
         };
         let capacity = config
             .capacity
@@ -352,7 +353,7 @@ impl Agent {
         };
         let router = server::router(
             config,
-            net.clone(),
+            (net.clone(), overflow),
             manager.clone(),
             databases.clone(),
             metrics,

@@ -28,7 +28,11 @@ pub(crate) struct HasAlternative;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Unrepeatable;
 
-/// Marks a response that the node has made for a pod, such as a static file.
+/// Marks a request of a namespace that floods other nodes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct InFlood;
+
+/// Marks a response that has needed no guest of this node: a static file, or another node's response to a flood.
 #[derive(Debug, Clone, Copy)]
 pub struct WithoutGuest;
 

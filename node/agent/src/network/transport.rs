@@ -16,11 +16,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 
+/// The query with which a node asks another to serve a link on its overflow runtime. Earlier releases ignore it.
+pub(crate) const OVERFLOW_QUERY: &str = "overflow";
+
 /// Knows where the agents of other nodes listen.
 pub(crate) struct Transport {
     client: HttpsClient,
     /// The guests' threads, on which requests are sent.
     runtime: Handle,
+    /// Those for floods.
+    overflow: Handle,
     nodes: ArcSwap<AHashMap<String, Arc<RemoteNode>>>,
 }
 
@@ -34,13 +39,16 @@ struct Agent {
     client: HttpsClient,
     /// `ADDRESS:PORT`.
     address: String,
+    /// The path and query that open a link for requests.
+    link_path: String,
 }
 
 impl Transport {
-    pub(crate) fn new(client: HttpsClient, runtime: Handle) -> Self {
+    pub(crate) fn new(client: HttpsClient, runtime: Handle, overflow: Handle) -> Self {
         Self {
             client,
             runtime,
+            overflow,
             nodes: ArcSwap::default(),
         }
     }
@@ -48,9 +56,17 @@ impl Transport {
     /// Sets or removes the address of a node's agent. Pending requests to the node fail.
     pub(crate) fn set(&self, node: &str, agent: Option<String>) {
         let new = agent.map(|address| {
-            let client = self.client.clone();
-            let agent = Arc::new(Agent { client, address });
-            let tunnel = Tunnel::new(agent.clone(), self.runtime.clone());
+            let connector = |link_path| {
+                Arc::new(Agent {
+                    client: self.client.clone(),
+                    address: address.clone(),
+                    link_path,
+                })
+            };
+            let agent = connector(tunnel::PATH.to_owned());
+            let overflow = connector(format!("{}?{OVERFLOW_QUERY}", tunnel::PATH));
+            let tunnel = Tunnel::new(agent.clone(), self.runtime.clone())
+                .with_overflow(overflow, self.overflow.clone());
             Arc::new(RemoteNode { agent, tunnel })
         });
         let before = self.nodes.rcu(|nodes| {
@@ -124,7 +140,7 @@ impl Dialer for Transport {
 #[async_trait]
 impl Connector for Agent {
     async fn upgrade(&self) -> io::Result<Option<Box<dyn Wire>>> {
-        let url = format!("https://{}{}", self.address, tunnel::PATH);
+        let url = format!("https://{}{}", self.address, self.link_path);
         let dialed = dial(&self.client, url, tunnel::PROTOCOL).await?;
         Ok(dialed.ok().map(|wire| Box::new(wire) as _))
     }

@@ -48,6 +48,8 @@ type Api = Arc<ApiState>;
 struct ApiState {
     config: Arc<AgentConfig>,
     net: Arc<PodNet>,
+    /// Serves the links of floods.
+    overflow: Handle,
     manager: Manager,
     databases: euston_data_node::Manager,
     metrics: Arc<NodeMetrics>,
@@ -73,7 +75,7 @@ pub(crate) struct Stops {
 /// To be served on the guests' threads. Only requests for pods and events stay there; the other handlers run on the caller's runtime.
 pub(crate) fn router(
     config: Arc<AgentConfig>,
-    net: Arc<PodNet>,
+    (net, overflow): (Arc<PodNet>, Handle),
     manager: Manager,
     databases: euston_data_node::Manager,
     metrics: Arc<NodeMetrics>,
@@ -103,6 +105,7 @@ pub(crate) fn router(
         .with_state(Arc::new(ApiState {
             config,
             net,
+            overflow,
             manager,
             databases,
             metrics,

@@ -1,6 +1,7 @@
 //! Requests and connections that other nodes send to pods and databases of this one, and the event dispatcher's link.
 
 use super::{Api, MASTERS, NODES, refusal};
+use crate::network::transport::OVERFLOW_QUERY;
 use axum::body::Body as AxumBody;
 use axum::extract::{Extension, Request, State};
 use axum::http::StatusCode;
@@ -33,6 +34,7 @@ pub(super) async fn request_link(State(api): State<Api>, peer: Peer, request: Re
     if shutdown.is_cancelled() {
         return (StatusCode::SERVICE_UNAVAILABLE, "the node is stopping\n").into_response();
     }
+    let _runtime = (request.uri().query() == Some(OVERFLOW_QUERY)).then(|| api.overflow.enter());
     // Tracked, so that the agent exits only after the pods' last responses are sent.
     let serve = async move |wire: Box<Connection>| net.serve_tunnel(wire, shutdown).await;
     accept(request, tunnel::PROTOCOL, &api.manager.links, serve)

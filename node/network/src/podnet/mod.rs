@@ -98,6 +98,7 @@ impl PodNet {
             delivery: delivery.clone(),
             remote,
             egress: egress.clone(),
+            floods: Default::default(),
         };
         let router = Router::new(
             table,

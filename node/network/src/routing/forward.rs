@@ -1,11 +1,12 @@
 //! Sends a request to one destination: a pod or standby of any node, or an external endpoint.
 
+use super::floods::Floods;
 use crate::body::Body;
 use crate::caller::SendOptions;
 use crate::delivery::Delivery;
 use crate::egress::Egress;
 use crate::error::SendError;
-use crate::extensions::ForStandby;
+use crate::extensions::{ForStandby, InFlood, WithoutGuest, tenant};
 use crate::handler::Undelivered;
 use crate::outside::Limits;
 use crate::remote::RemoteTransport;
@@ -17,6 +18,7 @@ use http::uri::Scheme;
 use http::{Request, Response};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use tokio::time::Instant;
 
 /// The location of a standby.
 pub(super) enum Standby {
@@ -32,6 +34,7 @@ pub(crate) struct Forwarder {
     pub(crate) delivery: Arc<Delivery>,
     pub(crate) remote: Arc<dyn RemoteTransport>,
     pub(crate) egress: Arc<Egress>,
+    pub(crate) floods: Floods,
 }
 
 impl Forwarder {
@@ -106,11 +109,22 @@ impl Forwarder {
         &self,
         node: &str,
         to: SocketAddr,
-        request: Request<Body>,
+        mut request: Request<Body>,
     ) -> Result<Response<Body>, Undelivered> {
         deny_tls(is_tls(&request), to).map_err(Undelivered::Failed)?;
+        let tenant = tenant(&request);
+        let has_neighbour = || self.egress.client.host.sockets_held(&tenant).1 > 0;
+        let namespace = tenant.namespace_name().unwrap_or_default();
+        let waiting = self.floods.enter(namespace, Instant::now(), has_neighbour);
+        if waiting.is_flood {
+            request.extensions_mut().insert(InFlood);
+        }
         // It needs no timer here: the transport detects a lost node, and the pod's node enforces the request's timeout.
-        self.remote.send(node, to, request).await
+        let mut response = self.remote.send(node, to, request).await?;
+        if waiting.is_flood {
+            response.extensions_mut().insert(WithoutGuest);
+        }
+        Ok(response)
     }
 
     /// The standby that may serve a Service without pods.

@@ -8,6 +8,7 @@
 
 mod attempt;
 mod balance;
+mod floods;
 mod forward;
 mod split;
 

@@ -12,7 +12,7 @@ mod upgrade;
 
 pub(crate) use accept::{ConnectionLimit, Slot, accept};
 pub(crate) use acceptor::{Acceptors, Admit};
-pub(crate) use placement::{CROWDED_MIN, is_crowded};
+pub(crate) use placement::{Arrivals, CROWDED_MIN, Placement, is_crowded};
 pub(crate) use progress::{Progress, is_without_guest};
 pub(crate) use timeouts::{TimeoutStream, with_read_timeout};
 pub(crate) use trailers::Trailers;

@@ -21,9 +21,9 @@ pub(crate) fn is_crowded(host: &Host, service: &Tenant) -> bool {
     own >= CROWDED_MIN && others > 0
 }
 
-/// Counts the new connections of a group of ports, so that dividing a flood among Services gains nothing.
+/// Counts the connections or requests of a group, so that dividing a flood among Services gains nothing.
 #[derive(Default)]
-pub(super) struct Arrivals {
+pub(crate) struct Arrivals {
     /// The start of the current period, which is its first arrival.
     since: Option<Instant>,
     count: usize,
@@ -31,8 +31,8 @@ pub(super) struct Arrivals {
 }
 
 impl Arrivals {
-    /// Counts a connection, and returns whether the preceding period had many.
-    pub(super) fn record(&mut self, now: Instant) -> bool {
+    /// Counts an arrival, and returns whether the preceding period had many.
+    pub(crate) fn record(&mut self, now: Instant) -> bool {
         let age = self.since.map_or(Duration::MAX, |since| now - since);
         if age >= PERIOD {
             self.before = if age < PERIOD * 2 { self.count } else { 0 };
@@ -43,16 +43,16 @@ impl Arrivals {
     }
 }
 
-/// The state of one port.
+/// The state of one port, or of a namespace's requests to other nodes.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Placement {
+pub(crate) struct Placement {
     crowded_at: Option<Instant>,
-    pub(super) overflows: bool,
+    pub(crate) overflows: bool,
 }
 
 impl Placement {
-    /// The state after a connection.
-    pub(super) fn after(self, now: Instant, many_arrive: bool, is_crowded: bool) -> Self {
+    /// The state after an arrival.
+    pub(crate) fn after(self, now: Instant, many_arrive: bool, is_crowded: bool) -> Self {
         let crowded_at = match is_crowded {
             true => Some(now),
             false => self.crowded_at.filter(|at| now - *at < PERIOD),

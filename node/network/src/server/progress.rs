@@ -1,6 +1,6 @@
 //! Decides on which runtime a connection continues after a response.
 //!
-//! Refusals and static files run no guest, so the fair scheduling of guests cannot limit a flood of them. Such a connection continues on
+//! Refusals, static files and forwarding run no guest, so the fair scheduling of guests cannot limit a flood of them. Such a connection continues on
 //! the overflow runtime, until a guest responds. Its socket stays registered with the runtime that accepted it.
 
 use crate::body::{Body, is_shed};
@@ -64,7 +64,7 @@ impl Drop for Progress {
     }
 }
 
-/// Whether a Service's response has probably taken no guest's time.
+/// Whether a Service's response has probably taken no guest's time on this node.
 pub(crate) fn is_without_guest(response: &Response<Body>) -> bool {
     is_shed(response) || response.extensions().get::<WithoutGuest>().is_some()
 }

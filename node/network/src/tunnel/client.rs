@@ -10,7 +10,7 @@ use super::outcome::{Failure, REPLAY_BYTES_MAX};
 use super::state::Role;
 use crate::body::{Body, holding, shed};
 use crate::error::chain;
-use crate::extensions::tenant;
+use crate::extensions::{InFlood, tenant};
 use crate::handler::Undelivered;
 use crate::remote::Wire;
 use async_trait::async_trait;
@@ -36,9 +36,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const DECLINED_FOR: Duration = Duration::from_secs(30);
 /// The largest request head on a link, which is also the limit of an agent's HTTP/2 server.
 const HEAD_BYTES_MAX: usize = 80 << 10;
-/// The links to one node. Released nodes accept no more streams on one link, so a full link is followed by another.
+/// The links of one set. Released nodes accept no more streams on one link, so a full link is followed by another.
 const LINKS_MAX: usize = 64;
-/// The requests to one node that tenants share, after the first half of the first link.
+/// The requests to one node that tenants share, after the first half of each set's first link.
 const REQUESTS_MAX: usize = 32_768;
 /// A request counts once more for each this many bytes of its first frame, so that a share also limits the links' backlog.
 const BYTES_PER_REQUEST: usize = LINKS_MAX * BACKLOG_BYTES_MAX / REQUESTS_MAX;
@@ -83,11 +83,31 @@ impl Status {
     }
 }
 
-/// The path of requests to one other node. It connects on demand, and closes when it is dropped.
-pub struct Tunnel {
+/// Links that are opened alike, and run on one runtime.
+struct LinkSet {
     connector: Arc<dyn Connector>,
     runtime: Handle,
     links: [OnceLock<watch::Sender<Status>>; LINKS_MAX],
+}
+
+impl LinkSet {
+    fn new(connector: Arc<dyn Connector>, runtime: Handle) -> Self {
+        Self {
+            connector,
+            runtime,
+            links: [const { OnceLock::new() }; LINKS_MAX],
+        }
+    }
+
+    fn link(&self, index: usize) -> &watch::Sender<Status> {
+        self.links[index].get_or_init(|| watch::Sender::new(Status::Disconnected))
+    }
+}
+
+/// The path of requests to one other node. It connects on demand, and closes when it is dropped.
+pub struct Tunnel {
+    main: LinkSet,
+    overflow: LinkSet,
     requests: Pool,
     posts: Pool,
     buffers: Arc<Buffers>,
@@ -111,14 +131,20 @@ impl Tunnel {
     /// The link runs on `runtime`. That should be the runtime of the callers, so that requests do not change threads.
     pub fn new(connector: Arc<dyn Connector>, runtime: Handle) -> Self {
         Self {
-            connector,
-            runtime,
-            links: [const { OnceLock::new() }; LINKS_MAX],
+            overflow: LinkSet::new(connector.clone(), runtime.clone()),
+            main: LinkSet::new(connector, runtime),
             requests: Pool::new(REQUESTS_MAX),
             posts: Pool::new(POSTS_MAX),
             buffers: Arc::default(),
             closed: CancellationToken::new(),
         }
+    }
+
+    /// Gives the links of floods another connector and runtime.
+    #[doc(hidden)]
+    pub fn with_overflow(mut self, connector: Arc<dyn Connector>, runtime: Handle) -> Self {
+        self.overflow = LinkSet::new(connector, runtime);
+        self
     }
 
     /// Fails the pending and all later requests, without waiting for a timeout.
@@ -145,8 +171,12 @@ impl Tunnel {
         };
         let mut frame = frame::request(to, &head, &content);
         let fits = frame.len() - content.data.len() <= HEAD_BYTES_MAX;
+        let set = match head.extensions.get() {
+            Some(InFlood) => &self.overflow,
+            None => &self.main,
+        };
         // While the first link is half empty, requests are not counted.
-        let uncounted = match &*self.link(0).borrow() {
+        let uncounted = match &*set.link(0).borrow() {
             Status::Connected(link) if fits => {
                 link.open(&mut frame, &content, 2, || self.charge(&tenant))
             }
@@ -154,7 +184,7 @@ impl Tunnel {
         };
         let opened = match uncounted {
             Some(reader) => Ok(reader),
-            None if fits => Box::pin(self.open_counted(&mut frame, &content, &tenant)).await,
+            None if fits => Box::pin(self.open_counted(set, &mut frame, &content, &tenant)).await,
             None => Err(Unopened::NeedsHttp2),
         };
         drop(frame);
@@ -195,13 +225,10 @@ impl Tunnel {
         }
     }
 
-    fn link(&self, index: usize) -> &watch::Sender<Status> {
-        self.links[index].get_or_init(|| watch::Sender::new(Status::Disconnected))
-    }
-
     /// Opens a stream within the tenant's share, on the first link that has room.
     async fn open_counted(
         &self,
+        set: &LinkSet,
         frame: &mut [u8],
         content: &Content,
         tenant: &Tenant,
@@ -213,9 +240,9 @@ impl Tunnel {
             .filter(|_| self.buffers.has_room(tenant))
             .ok_or(Unopened::NoRoom)?;
         for index in 0..LINKS_MAX {
-            let mut status = self.link(index).borrow().clone();
+            let mut status = set.link(index).borrow().clone();
             if !status.is_usable() {
-                status = self.connect(self.link(index)).await;
+                status = self.connect(set, index).await;
             }
             let link = match status {
                 Status::Connected(link) => link,
@@ -250,7 +277,7 @@ impl Tunnel {
             }
             let sent = self
                 .closed
-                .run_until_cancelled(self.connector.post(request))
+                .run_until_cancelled(self.main.connector.post(request))
                 .await;
             sent.unwrap_or_else(|| Err(WireError::Broken(why())))
         });
@@ -258,7 +285,8 @@ impl Tunnel {
     }
 
     /// Waits for one attempt to connect, which concurrent callers share.
-    async fn connect(&self, link: &watch::Sender<Status>) -> Status {
+    async fn connect(&self, set: &LinkSet, index: usize) -> Status {
+        let link = set.link(index);
         let mut status = link.subscribe();
         let is_first = link.send_if_modified(|status| {
             let is_needed = !matches!(status, Status::Connecting) && !status.is_usable();
@@ -268,8 +296,8 @@ impl Tunnel {
             is_needed
         });
         if is_first {
-            let (connector, closed) = (self.connector.clone(), self.closed.clone());
-            self.runtime.spawn(run(connector, link.clone(), closed));
+            let (connector, closed) = (set.connector.clone(), self.closed.clone());
+            set.runtime.spawn(run(connector, link.clone(), closed));
         }
         if matches!(*status.borrow_and_update(), Status::Connecting) {
             // The attempt has its own timeout, unless its runtime has stopped.

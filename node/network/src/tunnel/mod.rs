@@ -3,6 +3,7 @@
 //! A node opens a link to each node that it calls, and more when that is full. A link is a connection
 //! to the agent, upgraded to [`PROTOCOL`]. Each request is a stream of frames on it. A head and a
 //! small body that is already complete share one frame, and the frames of concurrent requests share one write.
+//! A flood has links of its own.
 //!
 //! - `client` is the calling side ([`Tunnel`]), and `server` the called one.
 //! - `driver` reads and writes the connection, and `link` gives tasks their stream.

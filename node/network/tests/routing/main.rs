@@ -95,6 +95,10 @@ impl RemoteTransport for OtherNode {
 }
 
 fn net() -> Arc<PodNet> {
+    net_with(Arc::new(OtherNode))
+}
+
+fn net_with(remote: Arc<dyn RemoteTransport>) -> Arc<PodNet> {
     let net = PodNet::new(
         PodNetConfig {
             node_name: "n1".into(),
@@ -103,7 +107,7 @@ fn net() -> Arc<PodNet> {
         },
         Arc::new(ServiceTable::new("n1")),
         EgressClient::new(OutsideConfig::default()),
-        Arc::new(OtherNode),
+        remote,
     );
     net.set_node("n1", "10.128.0.0/18".parse().unwrap());
     net.set_node("n2", "10.128.64.0/18".parse().unwrap());
