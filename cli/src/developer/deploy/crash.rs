@@ -8,6 +8,7 @@ use kube::api::LogParams;
 use serde_json::Value;
 
 use super::json::text;
+use super::progress::own_exit;
 use super::target::Target;
 
 const LINES_MAX: i64 = 200;
@@ -25,9 +26,7 @@ async fn complete(target: &Target, pods: &[Value], why: &str) -> Option<String> 
         .iter()
         .find(|pod| why.contains(text(&pod["metadata"]["name"])))?;
     let container = &pod["status"]["containerStatuses"][0];
-    let end = container["state"]
-        .get("terminated")
-        .or(container["lastState"].get("terminated"))?;
+    let end = own_exit(container)?;
     let message = text(&end["message"]).trim_end();
     let start = why
         .strip_suffix(message)

@@ -162,6 +162,14 @@ fn creation_problem(set: &Value) -> Option<Progress> {
     Some(Progress::Blocked(text(&failure["message"]).into()))
 }
 
+/// How the container last ended by itself. One that was stopped with its node starts again, and has not failed.
+pub(super) fn own_exit(container: &Value) -> Option<&Value> {
+    ["state", "lastState"]
+        .into_iter()
+        .filter_map(|state| container[state].get("terminated"))
+        .find(|end| end["reason"] != "ContainerStatusUnknown")
+}
+
 pub(crate) fn pod_problem(pod: &Value) -> Option<Progress> {
     let describe = |state: &Value, detail: &str| {
         let parts = [
@@ -174,10 +182,7 @@ pub(crate) fn pod_problem(pod: &Value) -> Option<Progress> {
         format!("pod {}", parts.join(": "))
     };
     for container in items(&pod["status"]["containerStatuses"]) {
-        if let Some(end) = container["state"]
-            .get("terminated")
-            .or(container["lastState"].get("terminated"))
-        {
+        if let Some(end) = own_exit(container) {
             return Some(Progress::Failed(describe(
                 end,
                 &format!("exit code {}", end["exitCode"]),
@@ -203,6 +208,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_container_that_stopped_with_its_node_has_not_failed() {
+        let ended = |reason| json!({"terminated": {"reason": reason, "exitCode": 137}});
+        let (stopped, crashed) = (ended("ContainerStatusUnknown"), ended("OOMKilled"));
+        let failure = Progress::Failed("pod web: OOMKilled: exit code 137".into());
+        for (state, last, expect) in [
+            (&stopped, &Value::Null, None),
+            (&json!({"running": {}}), &stopped, None),
+            (&crashed, &stopped, Some(&failure)),
+            (&stopped, &crashed, Some(&failure)),
+        ] {
+            let status = json!({"containerStatuses": [{"state": state, "lastState": last}]});
+            let pod = json!({"metadata": {"name": "web"}, "status": status});
+            assert_eq!(pod_problem(&pod).as_ref(), expect, "{state} {last}");
+        }
+    }
 
     #[test]
     fn a_rollout_at_zero_replicas_waits_for_old_pods_that_still_serve() {
