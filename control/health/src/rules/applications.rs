@@ -252,6 +252,16 @@ pub(super) fn request_severity(failed: u64, total: u64) -> Option<Severity> {
     is_reported.then(|| Severity::failure_if(failed.saturating_mul(FAILED_RATIO) >= total))
 }
 
+fn more_capacity(subject: &Subject) -> String {
+    match subject.kind.as_str() {
+        "Deployment" | "StatefulSet" => format!(
+            "raise its limits, or `euston app scale {} REPLICAS`",
+            subject.arguments()
+        ),
+        _ => "raise its CPU and memory limits".to_owned(),
+    }
+}
+
 fn check_requests(facts: &Facts, usage: &Usage, out: &mut Vec<Problem>) {
     let mut sums = HashMap::<Subject, [u64; 5]>::new();
     let all = facts
@@ -285,31 +295,25 @@ fn check_requests(facts: &Facts, usage: &Usage, out: &mut Vec<Problem>) {
             "" => "`kubectl get events --all-namespaces`".to_owned(),
             _ => inspect(&subject),
         };
-        if outlier_failures > 0 {
-            out.push(subject.problem(
-                Warning,
-                "ReplicaEjected",
-                "a replica keeps failing, and requests avoid it",
-                &remedy(),
-            ));
-        }
         let failed = errors.saturating_add(unanswered);
+        let is_overloaded = shed > failed / 2;
+        if outlier_failures > 0 {
+            let (what, remedy) = match is_overloaded {
+                true => ("is overloaded or failing", more_capacity(&subject)),
+                false => ("keeps failing", remedy()),
+            };
+            let message = format!("a replica {what}, and requests avoid it");
+            out.push(subject.problem(Warning, "ReplicaEjected", &message, &remedy));
+        }
         let total = requests.max(failed);
         let Some(severity) = request_severity(failed, total) else {
             continue;
         };
-        let (reason, what, remedy) = if shed > failed / 2 {
-            let remedy = match subject.kind.as_str() {
-                "Deployment" | "StatefulSet" => format!(
-                    "raise its limits, or `euston app scale {} REPLICAS`",
-                    subject.arguments()
-                ),
-                _ => "raise its CPU and memory limits".to_owned(),
-            };
+        let (reason, what, remedy) = if is_overloaded {
             (
                 "RequestsShed",
                 "were shed, because it is overloaded",
-                remedy,
+                more_capacity(&subject),
             )
         } else if unanswered > errors {
             (

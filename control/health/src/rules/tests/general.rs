@@ -194,6 +194,8 @@ fn an_effect_has_the_remedy_of_its_cause() {
         (|f| { f.lose_agent(99).pods(&[("w1", "False")], EARLIER); f.traffic([9, 9, 0, 0, 1]) }, "restart, that node"),
         (|f| { f.lose_agent(9).pods(&[("s1", "True")], NOW); f.traffic([9, 9, 0, 0, 0]) }, "restart"),
         (|f| { f.lose_agent(99).pods(&[("s1", "True")], NOW); f.traffic([9, 9, 0, 0, 0]) }, "rollback, restart"),
+        (|f| f.traffic([100, 10, 0, 0, 1]), "rollback"),
+        (|f| f.traffic([100, 10, 9, 0, 1]), ""),
         (|f| _ = f.lose_agent(0).webhook(true, true), "policy.example.com"),
         (|f| _ = f.lose_agent(0).webhook(true, false), "restart"),
         (|f| f.any("Role", deleted(70)).object.metadata.name = "$(id)".into(), ""),
