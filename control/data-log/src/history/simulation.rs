@@ -524,6 +524,7 @@ mod nightly {
             exact / HOUR,
             worst / SECOND
         );
-        assert!(exact >= DAY && worst < DAY);
+        assert!(exact >= 7 * DAY, "only the last {exact} µs are exact");
+        assert_eq!(worst, 0);
     }
 }
