@@ -20,12 +20,24 @@ github-jackc-pgx-v4 github-klauspost-compress github-mattn-go-isatty github-matt
 github-prometheus-client-golang github-prometheus-client-model github-prometheus-common github-prometheus-procfs github-sirupsen-logrus
 golang-x-crypto golang-x-net golang-x-sys golang-x-text google-genproto google-grpc google-protobuf'
 
+# Sets `mirror` to the mirror of Debian in apt's sources. Ubuntu has none there, so its default for Debian applies.
+find_mirror() {
+    # The label excludes the archive of security updates.
+    # shellcheck disable=SC2016 # a field of apt
+    mirror=$(apt_run apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' 'Component: main' | sed -n 1p)
+    [ -z "$mirror" ] || return 0
+    apt_unpack python-apt-common
+    mirror=$(awk '$1 == "BaseURI:" { print $2; exit }' root/usr/share/python-apt/templates/Debian.info)
+    : "${mirror:?found no mirror of Debian; add one to the sources of apt}"
+}
+
 # use_suite NAME: as apt_prepare, but for a suite of Debian whatever this machine runs.
 use_suite() {
     apt_prepare "$dir/apt"
+    find_mirror
     apt_unpack debian-archive-keyring
     keys=$PWD/root/usr/share/keyrings/debian-archive-keyring.gpg
-    echo "deb [signed-by=$keys] http://deb.debian.org/debian $1 main" >suite.list
+    echo "deb [signed-by=$keys] $mirror $1 main" >suite.list
     printf 'Dir::Etc::SourceList "%s";\nDir::Etc::SourceParts "-";\n' "$PWD/suite.list" >suite.conf
     export APT_CONFIG="$PWD/suite.conf"
     apt_run apt-get -qq update
