@@ -31,8 +31,12 @@ def download(url: str, sha256: str | None, settings: Settings, listed_by: str = 
             content: bytes = response.read()
     except (OSError, http.client.HTTPException) as error:
         raise BuildError(f"cannot download {public}: {error}") from None
+    return verified(content, sha256, public, listed_by)
+
+
+def verified(content: bytes, sha256: str, name: str, listed_by: str) -> bytes:
     if hashlib.sha256(content).hexdigest() != sha256:
-        raise BuildError(f"{public} does not have the SHA-256 that {listed_by} lists")
+        raise BuildError(f"{name} does not have the SHA-256 that {listed_by} lists")
     return content
 
 

@@ -7,31 +7,52 @@ import json
 import os
 import platform
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 
 import tomli
 
 from .. import mirror
-from ..download import download
-from ..system import ADAPTER, BuildError, cached, run, say, temporary_directory
+from ..download import DOWNLOAD_SECONDS_MAX, download, verified
+from ..system import ADAPTER, BuildError, attempt, cached, failure, say, temporary_directory
 from . import tools
 
-CHANNEL = "https://conda.anaconda.org/conda-forge"
+CHANNEL = "conda-forge"
 LOCK = tomli.loads((ADAPTER / "locks" / "conda.toml").read_text(encoding="utf-8"))
-EXTRACT = "import sys; from rattler.package_streaming import extract; extract(*sys.argv[1:])"
+
+
+def client(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
+    return attempt([sys.executable, Path(__file__).with_name("conda_client.py"), *arguments], {"PYTHONPATH": str(tools.directory())})
+
+
+def fetch(package: str, sha256: str, archive: Path) -> None:
+    """py-rattler reads neither a file: URL nor pip's certificates, passwords and trusted hosts, and omits why a connection failed.
+
+    A mirror, and the second attempt after a failure, therefore use the downloader of source packages.
+    """
+    if channel := os.environ.get("EUSTON_CONDA_CHANNEL"):
+        url = f"{channel.rstrip('/')}/{package}"
+    else:
+        result = client("download", CHANNEL, package, archive, str(DOWNLOAD_SECONDS_MAX))
+        if not (url := result.stdout.strip()):
+            raise failure("cannot start py-rattler", result)
+        if result.returncode == 0:
+            verified(archive.read_bytes(), sha256, url, "its lock")
+            return
+    archive.write_bytes(download(url, sha256, mirror.find().settings, "its lock"))
 
 
 def unpack(packages: dict[str, str], target: Path) -> None:
-    channel = os.environ.get("EUSTON_CONDA_CHANNEL") or CHANNEL
     for package, sha256 in packages.items():
         with temporary_directory() as work:
             archive = Path(work, Path(package).name)
             try:
-                archive.write_bytes(download(f"{channel.rstrip('/')}/{package}", sha256, mirror.find().settings, "its lock"))
+                fetch(package, sha256, archive)
             except (BuildError, ValueError) as error:
                 raise BuildError(f"{error}\n  EUSTON_CONDA_CHANNEL can name a mirror of conda-forge.") from None
-            run(f"cannot unpack {package}", [sys.executable, "-c", EXTRACT, archive, "files"], {"PYTHONPATH": str(tools.directory())}, Path(work))
+            if (result := client("extract", archive, Path(work, "files"))).returncode != 0:
+                raise failure(f"cannot unpack {package}", result)
             shutil.copytree(Path(work, "files"), target, symlinks=True, copy_function=os.replace, dirs_exist_ok=True)
 
 
