@@ -1,8 +1,9 @@
 #!/bin/sh
-# Runs gofmt, go vet and the unit tests of the adapter. Needs tests/fetch-tools.sh.
+# Runs gofmt, go vet and the unit tests of the adapter, and compares imports.wasm with its source. Needs tests/fetch-tools.sh.
 set -eu
 adapter=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
 cd "$adapter/../../../../.."
+"$adapter/tests/imports.sh" --verify
 fetched=$PWD/target/tools/frameworks/go
 while IFS= read -r setting; do
     export "${setting?}"
