@@ -1,4 +1,5 @@
 // Compiles the components into ../adapter/components, where they are committed, so that neither Euston's build nor a user needs to.
+// Clippy runs before each compilation, so sources that pass --check have passed it.
 //
 //   node build.mjs            writes them
 //   node build.mjs --verify   compiles them, and fails unless the committed ones have the same bytes
@@ -34,7 +35,7 @@ function fingerprint() {
 
 function compile() {
   if (!run(["rustc", "--version"]).startsWith(`rustc ${RUST} `)) {
-    run(["rustup", "toolchain", "install", RUST, "--profile", "minimal", "--target", TARGET]);
+    run(["rustup", "toolchain", "install", RUST, "--profile", "minimal", "--component", "clippy", "--target", TARGET]);
     process.env.RUSTUP_TOOLCHAIN = RUST;
   }
   const { packages } = JSON.parse(run(["cargo", "metadata", "--locked", "--format-version=1", `--filter-platform=${TARGET}`]));
@@ -43,7 +44,9 @@ function compile() {
   const commit = /commit-hash: (\w+)/.exec(run(["rustc", "-vV"]))?.[1];
   const flags = [`--remap-path-prefix=${registry}=crates`, `--remap-path-prefix=${library}=/rustc/${commit}`, "-Clink-arg=-zstack-size=262144", "-Dwarnings"];
   const directory = resolve("../../../../../target/components");
-  run(["cargo", "build", "--locked", "--release", `--target=${TARGET}`, `--target-dir=${directory}`], { CARGO_ENCODED_RUSTFLAGS: flags.join("\x1f") });
+  for (const command of ["clippy", "build"]) {
+    run(["cargo", command, "--locked", "--release", `--target=${TARGET}`, `--target-dir=${directory}`], { CARGO_ENCODED_RUSTFLAGS: flags.join("\x1f") });
+  }
   return new Map(NAMES.map((name) => [name, readFileSync(join(directory, TARGET, "release", `${name}.wasm`))]));
 }
 
