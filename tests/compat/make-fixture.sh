@@ -1,6 +1,6 @@
 #!/bin/sh
 # Has a released binary write a data directory, and a snapshot (format 1) or a backup, for tests/e2e/servers/compat.rs.
-# Needs kubectl, curl, openssl, age, iproute2, the built guests, and the right to create namespaces.
+# Needs kubectl, curl, openssl, iproute2, the built guests, and the right to create namespaces. Format 4 also needs age.
 #
 #   tests/compat/make-fixture.sh RELEASED_BINARY tests/compat/format-N.tar.gz
 set -eu
@@ -29,7 +29,7 @@ blank=$(printf %s "$sources" | tr -c / _)
 mkdir "$work/dist"
 case $format in
     3) guests='hello spin-bank wasmcloud-probe' ;;
-    *) guests='hello packer' ;;
+    *) guests='hello packer resident wires' ;;
 esac
 for guest in $guests; do
     LC_ALL=C sed "s|$sources|$blank|g" "$examples/dist/$guest.wasm" >"$work/dist/$guest.wasm"
@@ -40,10 +40,17 @@ mkdir -p "$work/data/pki"
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 36500 -subj /CN=fixture \
     -addext keyUsage=critical,digitalSignature,keyCertSign -keyout "$work/data/pki/ca.key" -out "$work/data/pki/ca.crt"
 
-"$euston" server --name s1 --address 127.0.74.1 --data-dir "$work/data" --ingress-http 8080 --eviction-hard '' &
-server=$!
+start_server() {
+    "$euston" server --name s1 --address 127.0.74.1 --data-dir "$work/data" --ingress-http 8080 --eviction-hard '' &
+    server=$!
+    timeout 60 sh -c 'until kubectl wait node/s1 --for=condition=Ready 2>/dev/null; do sleep 1; done'
+}
+stop_server() {
+    kill "$server"
+    wait "$server"
+}
 trap 'kill "$server" 2>/dev/null || true; rm -rf "$work"' EXIT
-timeout 60 sh -c 'until kubectl wait node/s1 --for=condition=Ready 2>/dev/null; do sleep 1; done'
+start_server
 
 "$euston" image push "$work/dist/hello.wasm" hello:v1
 "$euston" kv put cookies 41
@@ -57,7 +64,7 @@ for volume in "$work"/data/nodes/s1/volumes/*/; do
     printf kept >"$volume/note"
 done
 
-# Later formats omit these large guests, because an encrypted backup cannot be compressed.
+# Later formats omit these large guests, to keep their archives small.
 if [ "$format" -eq 3 ]; then
     "$euston" image push "$work/dist/wasmcloud-probe.wasm" jar:v1
     kubectl apply -f "$here/data.yaml"
@@ -85,7 +92,7 @@ case $format in
         set -- backup.tar
         "$euston" backup save "$work/backup.tar"
         ;;
-    *)
+    4)
         set -- backup.tar.age backup-key.txt migrations times
         "$here/format-4/fill.sh" "$euston" "$work"
         # This key protects nothing else.
@@ -93,12 +100,22 @@ case $format in
         "$euston" backup save "$work/backup.tar.age" --age-recipient "$(age-keygen -y "$work/backup-key.txt")"
         age --decrypt -i "$work/backup-key.txt" -o "$work/backup.tar" "$work/backup.tar.age"
         ;;
+    *)
+        set -- backup.tar migrations times coarse-times dist/packer.wasm
+        "$here/format-5/fill.sh" "$euston" "$work" before-outage
+        stop_server
+        sleep 5
+        start_server
+        "$here/format-5/fill.sh" "$euston" "$work" after-outage
+        "$euston" backup save "$work/backup.tar"
+        ;;
 esac
-kill "$server"
-wait "$server"
+stop_server
 
 # Certificates and join tokens stay out of the repository, and compiled code is specific to a machine.
 rm -rf "$work"/data/pki "$work"/data/tokens "$work"/data/kubeconfig "$work"/data/*code "$work"/data/nodes/s1/pods/*
+# These files include the CAs that this machine trusts. A node writes them again.
+rm -rf "$work"/data/nodes/s1/system-files
 # Since format 2 the CA's key encrypts the Secrets. This CA protects nothing else.
 [ "$format" -eq 1 ] || tar -xf "$work/backup.tar" -C "$work/data" pki
 tar -czf "$archive" -C "$work" data "$@"

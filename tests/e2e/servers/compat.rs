@@ -1,7 +1,9 @@
 //! Data that released versions stored. `tests/compat/make-fixture.sh` writes the fixtures; format 1 is that of commit
-//! 2145b01f, format 2 that of bf12ffce, format 3 that of f6a9dad3, and format 4 that of 695dacbb.
+//! 2145b01f, format 2 that of bf12ffce, format 3 that of f6a9dad3, format 4 that of 695dacbb, and format 5 that of e3f501fe.
 
+mod fixture;
 mod format_4;
+mod format_5;
 
 use std::fs::{self, File};
 use std::path::Path;
