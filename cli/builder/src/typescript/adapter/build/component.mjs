@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { deserialize, serialize } from "node:v8";
 import { editBindings } from "./bindings.mjs";
+import { withGrownHeap } from "./heap.mjs";
 import { digest } from "./install.mjs";
 import { nestComponents } from "./nest.mjs";
 import { addHooks, HOOK_BINDINGS } from "./process/hooks.mjs";
@@ -18,6 +19,7 @@ const cache = join(toolchain, "cache");
 const { default: load } = await import(pathToFileURL(join(toolchain, "import.mjs")).href);
 // ComponentizeJS reads the WIT files through this shim, which has no directories by default.
 (await load("@bytecodealliance/preview2-shim/filesystem"))._addPreopen("/", "/");
+const { splicer } = await withGrownHeap(() => load("./node_modules/@bytecodealliance/componentize-js/lib/spidermonkey-embedding-splicer.js"));
 /** @type {typeof import("@bytecodealliance/componentize-js")} */
 const { componentize } = await load("@bytecodealliance/componentize-js");
 
@@ -34,7 +36,6 @@ function cached(engine, splice) {
   return result;
 }
 
-const { splicer } = await load("./node_modules/@bytecodealliance/componentize-js/lib/spidermonkey-embedding-splicer.js");
 const { spliceBindings } = splicer;
 splicer.spliceBindings = (/** @type {Buffer} */ original, /** @type {unknown[]} */ ...args) => {
   const engine = mode === "process" ? addHooks(original) : original;
