@@ -1,6 +1,7 @@
 # shellcheck shell=sh
 # For the fetch scripts: unpacks the distribution's packages without root, and installs and starts nothing.
 # It uses private package lists, because the system's may be empty or stale and only root can update them.
+# Scripts that run in sequence update them once if EUSTON_APT_LISTS names a directory, which is empty at first.
 
 # apt_prepare DEST: changes to a temporary directory beside DEST, so that a rename to DEST is atomic, and fetches the lists.
 apt_prepare() {
@@ -14,16 +15,24 @@ apt_prepare() {
     trap 'exit 1' INT TERM
     cd "$apt_work" || exit
     mkdir -p lists/partial cache
+    # The system's hooks and further indexes serve only its own lists.
+    printf '#clear %s;\n' APT::Update::Post-Invoke APT::Update::Post-Invoke-Success Acquire::IndexTargets::deb::DEP-11 >apt.conf
+    if [ -n "${EUSTON_APT_LISTS:-}" ] && cp -p "$EUSTON_APT_LISTS"/*_* lists/ 2>/dev/null; then
+        return
+    fi
     # The update then fetches only lists that have changed.
     cp -p /var/lib/apt/lists/*_* lists/ 2>/dev/null || true
     apt_run apt-get -qq update
+    [ -z "${EUSTON_APT_LISTS:-}" ] || cp -p lists/*_* "$EUSTON_APT_LISTS"
 }
 
 # apt_run apt-get|apt-cache ARGS...
 apt_run() {
     apt_tool=$1
     shift
-    "$apt_tool" -o Dir::State::Lists="$apt_work/lists" -o Dir::Cache="$apt_work/cache" -o Debug::NoLocking=1 \
+    # Container images turn the package cache off, and each command would parse the lists again.
+    "$apt_tool" -c "$apt_work/apt.conf" -o Dir::Cache::pkgcache=pkgcache.bin \
+        -o Dir::State::Lists="$apt_work/lists" -o Dir::Cache="$apt_work/cache" -o Debug::NoLocking=1 \
         -o APT::Sandbox::User="$(id -un)" -o Acquire::Retries=3 -o Acquire::Languages=none "$@"
 }
 

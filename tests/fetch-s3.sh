@@ -17,7 +17,6 @@ sys.exit(moto.__version__ != '$version')" 2>/dev/null
 
 installed && exit 0
 rm -rf "$dir"
-python3 -m venv "$dir"
 # The extra "server" would add the dependencies of all other services.
-"$dir/bin/pip" install --quiet --disable-pip-version-check --no-compile "moto[s3]==$version" flask flask-cors
+"$root/tests/fetch-pypi.sh" "$dir" "moto[s3]==$version" flask flask-cors
 installed

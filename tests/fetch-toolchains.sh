@@ -28,12 +28,10 @@ say() {
 
 # pypi PACKAGE VERSION
 pypi() {
-    # A marker, since asking pip takes longer than all else here.
+    # A marker, since asking uv takes longer than all else here.
     [ -e "$dir/python/$1-$2" ] && return
-    [ -x "$dir/python/bin/python" ] || python3 -m venv "$dir/python" ||
-        { say "python3 with venv is needed for $1"; return; }
-    "$dir/python/bin/pip" install --quiet --disable-pip-version-check --no-compile "$1==$2" ||
-        { say "pip could not install $1 $2; is PyPI reachable?"; return; }
+    "$root/tests/fetch-pypi.sh" "$dir/python" "$1==$2" ||
+        { say "uv could not install $1 $2; is PyPI reachable?"; return; }
     : >"$dir/python/$1-$2"
 }
 

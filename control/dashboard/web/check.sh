@@ -8,10 +8,11 @@ fresh=$(mktemp -d)
 trap 'rm -rf "$fresh"' EXIT
 
 npm ci --silent --no-fund --no-audit --ignore-scripts
-npx tsc
-npx prettier --print-width 140 --log-level warn --check src build.mjs test.mjs "$tests"/*.mjs
-npx oxlint --deny-warnings src build.mjs test.mjs "$tests"/*.mjs
-npx esbuild test.mjs --bundle --platform=node --format=esm --log-level=warning | node --input-type=module
+PATH=$PWD/node_modules/.bin:$PATH
+tsc
+prettier --print-width 140 --log-level warn --check src build.mjs test.mjs "$tests"/*.mjs
+oxlint --deny-warnings src build.mjs test.mjs "$tests"/*.mjs
+esbuild test.mjs --bundle --platform=node --format=esm --log-level=warning | node --input-type=module
 node build.mjs "$fresh"
 diff -rq dist "$fresh" || {
     echo "check.sh: the bundle is outdated; run 'npm run build' in control/dashboard/web" >&2

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Checks the types of the Python adapter and template, and runs their unit tests. Needs Python 3.11 or later with venv.
+# Checks the types of the Python adapter and template, and runs their unit tests. Needs Python 3.11 or later with pip.
 set -eu
 
 adapter=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
@@ -8,8 +8,8 @@ venv=$root/target/tools/python-adapter
 export PIP_NO_CACHE_DIR=1
 
 if ! cmp -s "$adapter/tests/requirements.txt" "$venv/requirements.txt"; then
-    python3 -m venv --clear "$venv"
-    "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --requirement "$adapter/tests/requirements.txt"
+    rm -rf "$venv"
+    "$root/tests/fetch-pypi.sh" "$venv" pip==25.2 --requirement "$adapter/tests/requirements.txt"
     cp "$adapter/tests/requirements.txt" "$venv/"
 fi
 
