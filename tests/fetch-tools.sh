@@ -6,10 +6,11 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+programs=(nextest kubectl etcd databases node clients s3 pebble oidc prometheus)
 languages=(go assemblyscript python)
 case $* in
-'') python_flags=(--template) typescript_flags=(--application) ;;
---extended) python_flags=() typescript_flags=() languages+=(c javascript spin_python) ;;
+'') python_flags=(--template) ;;
+--extended) python_flags=() programs+=(browser) languages+=(c javascript spin_python) ;;
 *)
     echo "usage: tests/fetch-tools.sh [--extended]" >&2
     exit 2
@@ -17,12 +18,15 @@ case $* in
 esac
 tools=$PWD/target/tools
 status=0
+EUSTON_APT_LISTS=$(mktemp -d)
+trap 'rm -rf "$EUSTON_APT_LISTS"' EXIT
+export EUSTON_APT_LISTS
+# Go's compiler and linker then collect garbage less often.
+export GOGC=400
 
 prepare() {
-    local started=$SECONDS
-    if timeout --foreground 2400 "$@"; then
-        echo "--- $* ($((SECONDS - started)) s)"
-    else
+    local TIMEFORMAT="--- ${*//%/%%} (%0R s; CPU: %1U s user, %1S s system)"
+    if ! { time timeout --foreground 2400 "$@"; }; then
         echo "FAILED $*" >&2
         status=1
     fi
@@ -38,7 +42,7 @@ expire() {
 }
 
 mkdir -p "$tools"
-for tool in nextest kubectl etcd databases clients s3 pebble oidc prometheus browser; do
+for tool in "${programs[@]}"; do
     expire "$tool" "tests/fetch-$tool.sh" tests/apt.sh
     prepare "tests/fetch-$tool.sh"
 done
@@ -65,7 +69,7 @@ prepare tests/frameworks/rust/fetch.sh
 expire frameworks/python tests/frameworks/python/fetch.sh cli/builder/src/python/adapter/{build.py,euston_build}
 prepare tests/frameworks/python/fetch.sh "$tools/frameworks/python" "${python_flags[@]}"
 expire frameworks/typescript tests/frameworks/typescript/fetch.sh cli/builder/src/typescript/adapter/{build.mjs,build}
-prepare tests/frameworks/typescript/fetch.sh "$tools/frameworks/typescript" "${typescript_flags[@]}"
+prepare tests/frameworks/typescript/fetch.sh "$tools/frameworks/typescript" "$@"
 [[ $* != --extended ]] || prepare tests/frameworks/node/fetch.sh "$tools"
 expire frameworks/tokio tests/frameworks/tokio/Cargo.lock cli/builder/src/tokio/adapter/{overlay,runtime}
 prepare tests/frameworks/tokio/fetch.sh "$tools/frameworks/tokio" "$@"

@@ -53,8 +53,13 @@ impl Project {
 
     /// A copy of `tests/frameworks/LANGUAGE`; `None` if its packages were not fetched.
     pub fn application(language: &str) -> Option<Self> {
+        Self::copy(language, language)
+    }
+
+    /// A copy of `tests/frameworks/DIRECTORY`; `None` if the language's packages were not fetched.
+    fn copy(language: &str, directory: &str) -> Option<Self> {
         let project = Self::empty(language)?;
-        let from = in_repository(&format!("tests/frameworks/{language}"));
+        let from = in_repository("tests/frameworks").join(directory);
         succeed(Command::new("cp").arg("-R").args([&from, &project.path]));
         Some(project)
     }

@@ -1,18 +1,32 @@
 //! A JavaScript pod behaves like one Node.js process. The drivers are in tests/frameworks/node.
 
-use std::process::Command;
+use std::path::Path;
 
 use serde_json::json;
 use test_support::databases::{PASSWORD, Server};
 
 use super::{Project, succeed};
+use crate::clients::fetched;
 use crate::cluster::{Cluster, binary};
 use crate::templates::in_repository;
 
 fn copy(name: &str) -> Option<Project> {
-    let project = Project::empty("typescript")?;
-    let from = in_repository("tests/frameworks/node").join(name);
-    succeed(Command::new("cp").arg("-R").args([&from, &project.path]));
+    Project::copy("typescript", &format!("node/{name}"))
+}
+
+/// A copy after `euston init`, with a directory of fetched programs in its `PATH`.
+fn initialized(name: &str, programs: &Path) -> Option<Project> {
+    let mut project = copy(name)?;
+    let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
+    project.env.push(("PATH".into(), path));
+    for name in [
+        "ASTRO_TELEMETRY_DISABLED",
+        "NEXT_TELEMETRY_DISABLED",
+        "npm_config_ignore_scripts",
+    ] {
+        project.env.push((name.into(), "true".into()));
+    }
+    succeed(project.command(binary()).arg("init"));
     Some(project)
 }
 
@@ -49,6 +63,43 @@ fn a_pod_behaves_like_the_native_process() {
     drive(&project, &drivers, &env);
 }
 
+/// Deploys one of `servers/`, which all have the same routes.
+fn check_server(project: &Project, cluster: &Cluster, name: &str) {
+    let app = project.deploy(cluster, &["--name", name]);
+    let origin = match name {
+        "sveltekit" => format!("-Horigin: {}", app.url.replace("http:", "https:")),
+        _ => format!("-Horigin: {}", app.url),
+    };
+    let form = [&*origin, "-Haccept: text/html", "-dname=form"];
+    app.check(&[
+        ("/?name=Zo%C3%AB", &[], 200, "Hello, Zoë"),
+        ("/", &[], 200, "set-cookie: seen=yes"),
+        ("POST /", &form, 200, "Hello, form"),
+        ("/robots.txt", &[], 200, "User-agent"),
+        ("/server/index.js", &[], 404, ""),
+        ("/server/entry.mjs", &[], 404, ""),
+    ]);
+}
+
+/// They share a cluster, which compiles the engine once.
+#[test]
+fn the_servers_of_hono_fastify_nest_astro_and_sveltekit_run() {
+    let Some(node) = fetched("node/bin", "fetch-node.sh") else {
+        return;
+    };
+    let installed = in_repository("target/tools/frameworks/typescript/servers");
+    let cluster = Cluster::start(&["--optimized-only"]);
+    for name in ["hono", "fastify", "nest", "astro", "sveltekit"] {
+        eprintln!("checking {name}");
+        let Some(project) = initialized(&format!("servers/{name}"), &node) else {
+            return;
+        };
+        let packages = ["node_modules", ".euston"].map(|part| installed.join(name).join(part));
+        succeed(project.command("cp").arg("-R").args(packages).arg("."));
+        check_server(&project, &cluster, name);
+    }
+}
+
 mod nightly {
     use super::*;
 
@@ -67,25 +118,12 @@ mod nightly {
         drive(&project, &["compiled.mjs"], &[]);
     }
 
-    /// A copy after `euston init`, with Node.js 24 and mongod in its `PATH`.
-    fn initialized(name: &str) -> Option<Project> {
-        let tools = in_repository("target/tools/node-servers/bin");
-        if !tools.exists() {
-            test_support::missing("Node.js 24 and mongod; run tests/fetch-tools.sh --extended");
-            return None;
-        }
-        let mut project = copy(name)?;
-        let path = format!("{}:{}", tools.display(), std::env::var("PATH").unwrap());
-        project.env.push(("PATH".into(), path));
-        for name in [
-            "ASTRO_TELEMETRY_DISABLED",
-            "NEXT_TELEMETRY_DISABLED",
-            "npm_config_ignore_scripts",
-        ] {
-            project.env.push((name.into(), "true".into()));
-        }
-        succeed(project.command(binary()).arg("init"));
-        Some(project)
+    /// The directory also has mongod.
+    fn with_node_24(name: &str) -> Option<Project> {
+        initialized(
+            name,
+            &fetched("node-servers/bin", "fetch-tools.sh --extended")?,
+        )
     }
 
     #[test]
@@ -94,7 +132,7 @@ mod nightly {
         let (Some(postgres), Some(mysql), Some(redis)) = servers else {
             return;
         };
-        let Some(project) = initialized("ecosystem") else {
+        let Some(project) = with_node_24("ecosystem") else {
             return;
         };
         let env = [
@@ -105,44 +143,19 @@ mod nightly {
         drive(&project, &["ecosystem.mjs"], &env);
     }
 
-    fn check_server(name: &str) {
-        let Some(project) = initialized(&format!("servers/{name}")) else {
-            return;
-        };
-        let cluster = Cluster::start(&[]);
-        let app = project.deploy(&cluster, &[]);
-        let origin = match name {
-            "sveltekit" => format!("-Horigin: {}", app.url.replace("http:", "https:")),
-            _ => format!("-Horigin: {}", app.url),
-        };
-        let form = [&*origin, "-Haccept: text/html", "-dname=form"];
-        app.check(&[
-            ("/?name=Zo%C3%AB", &[], 200, "Hello, Zoë"),
-            ("/", &[], 200, "set-cookie: seen=yes"),
-            ("POST /", &form, 200, "Hello, form"),
-            ("/robots.txt", &[], 200, "User-agent"),
-            ("/server/index.js", &[], 404, ""),
-            ("/server/entry.mjs", &[], 404, ""),
-        ]);
-    }
-
-    #[test]
-    fn the_server_of_astro_runs() {
-        check_server("astro");
-    }
-
-    #[test]
-    fn the_server_of_sveltekit_runs() {
-        check_server("sveltekit");
+    fn check_alone(name: &str) {
+        if let Some(project) = with_node_24(&format!("servers/{name}")) {
+            check_server(&project, &Cluster::start(&[]), name);
+        }
     }
 
     #[test]
     fn the_server_of_next_runs() {
-        check_server("next");
+        check_alone("next");
     }
 
     #[test]
     fn the_server_of_react_router_runs() {
-        check_server("react-router");
+        check_alone("react-router");
     }
 }

@@ -1,5 +1,6 @@
 //! Python applications, and the checks that their tests share.
 
+mod fastapi;
 mod native;
 mod nightly;
 mod process;

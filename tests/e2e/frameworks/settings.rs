@@ -80,11 +80,11 @@ async fn the_top_level_of_python_gets_its_pods_settings() {
 #[tokio::test]
 #[rustfmt::skip]
 async fn the_top_level_of_javascript_gets_its_pods_settings() {
-    let Some(project) = Project::application("typescript") else {
+    let Some(project) = Project::copy("typescript", "node/settings") else {
         return;
     };
     let cluster = Cluster::start(&[]);
-    let app = deploy(&project, &cluster, "typescript", "src/settings.ts").await;
+    let app = deploy(&project, &cluster, "typescript", "settings.ts").await;
     assert_eq!(body(&app, "/settings"), "development development development false production");
     check(&cluster, &app, &[
         ("envFrom", json!({"secretRef": {"name": "keys"}}), "hidden hidden development false production"),

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Fills DIR with what offline builds of this application, of process/project and of the template need, and writes DIR/env.
+# Fills DIR with what offline builds of this application, of process/project, of ../fastapi and of the template need, and writes DIR/env.
 #
 #   tests/frameworks/python/fetch.sh DIR [--template]
 #
@@ -10,8 +10,7 @@ set -eu
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 root=$here/../../..
 case $#:${2-} in
-1:) projects="frameworks templates" ;;
-2:--template) projects=templates ;;
+1: | 2:--template) ;;
 *)
     echo "usage: $0 DIR [--template]" >&2
     exit 2
@@ -20,40 +19,35 @@ esac
 mkdir -p "$1"
 dir=$(CDPATH='' cd -- "$1" && pwd)
 rm -f "$dir/env"
-export PIP_NO_CACHE_DIR=1
 
-for project in $projects; do
-    work=$dir/$project source=$here
-    [ "$project" = frameworks ] || source=$root/cli/builder/src/python/template
-    mkdir -p "$work"
-    cp "$source/requirements.txt" "$work/"
-    (cd "$work" && EUSTON_CACHE=$dir/cache python3 "$root/cli/builder/src/python/adapter/build.py" --fetch)
-done
+# fetch NAME MODE PROJECT. For a process, this also takes the snapshot, which depends only on the packages.
+fetch() (
+    mkdir -p "$dir/$1"
+    cd "$dir/$1"
+    cp "$3/requirements.txt" .
+    EUSTON_MODE=$2 EUSTON_CACHE=$dir/cache python3 "$root/cli/builder/src/python/adapter/build.py" --fetch
+)
 
-# This also takes the snapshot, which depends only on the packages.
+# Each project with a new package compiles the interpreter. The template has none after the first project.
+fetch process process "$here/process/project"
+fetch templates handler "$root/cli/builder/src/python/template"
+fetch fastapi process "$here/../fastapi"
+
+# For the native side of process/check.py, which writes no bytecode.
 requirements=$here/process/project/requirements.txt
-mkdir -p "$dir/process"
-cp "$requirements" "$dir/process/"
-(cd "$dir/process" && EUSTON_MODE=process EUSTON_CACHE=$dir/cache python3 "$root/cli/builder/src/python/adapter/build.py" --fetch)
-
-# For the native side of process/check.py, and for the template's unit test.
 if ! cmp -s "$requirements" "$dir/venv/requirements.txt"; then
-    python3 -m venv --clear "$dir/venv"
-    "$dir/venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$requirements" pytest
+    rm -rf "$dir/venv"
+    "$root/tests/fetch-pypi.sh" "$dir/venv" --compile-bytecode --requirement "$requirements"
     cp "$requirements" "$dir/venv/"
 fi
 
-if [ "$projects" != templates ]; then
-    mkdir -p "$dir/stock"
-    cp "$here/process/stock/requirements.txt" "$dir/stock/"
-    (cd "$dir/stock" && EUSTON_CACHE=$dir/cache python3 "$root/cli/builder/src/python/adapter/build.py" --fetch)
-    "$dir/venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$dir/stock/requirements.txt"
-
-    mkdir -p "$dir/native"
-    cp "$here/native/requirements.txt" "$dir/native/"
-    (cd "$dir/native" && EUSTON_MODE=process EUSTON_CACHE=$dir/cache python3 "$root/cli/builder/src/python/adapter/build.py" --fetch)
-    python3 -m venv "$dir/native-venv"
-    "$dir/native-venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$here/native/requirements.txt"
+if [ $# = 1 ]; then
+    fetch frameworks handler "$here"
+    fetch stock handler "$here/process/stock"
+    fetch native process "$here/native"
+    # pytest runs the template's unit test.
+    "$root/tests/fetch-pypi.sh" "$dir/venv" --compile-bytecode --requirement "$here/process/stock/requirements.txt" pytest
+    "$root/tests/fetch-pypi.sh" "$dir/native-venv" --compile-bytecode --requirement "$here/native/requirements.txt"
 fi
 
 # UV_OFFLINE keeps the tests from asking the index for newer versions.

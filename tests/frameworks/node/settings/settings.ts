@@ -1,4 +1,4 @@
-// A second entry file. Its top level stays in the snapshot, unless the pod has a variable or a file that it uses.
+// The top level stays in the snapshot, unless the pod has a variable or a file that it uses.
 
 import "dotenv/config";
 import { env } from "node:process";
