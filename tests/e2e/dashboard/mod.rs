@@ -1,20 +1,15 @@
 //! The dashboard. The tests are Node.js scripts in this directory, because Playwright is a Node.js library.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use crate::cluster::{binary, finish, free_port};
+use crate::templates::in_repository;
 
 fn run(script: &str) {
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests");
-    let default = || tests.join("../target/tools/browser");
-    let tools = std::env::var_os("EUSTON_BROWSER_TOOLS").map_or_else(default, PathBuf::from);
-    if !tools.join("chromium").exists() {
-        return test_support::missing("Chromium and Playwright; run tests/fetch-browser.sh");
-    }
     let ports = [(); 3].map(|()| free_port().to_string());
     let child = Command::new("node")
-        .arg(tests.join("e2e/dashboard").join(script))
+        .arg(in_repository("tests/e2e/dashboard").join(script))
         .env("EUSTON", binary())
         .env("EUSTON_TEST_PORTS", ports.join(","))
         .stdin(Stdio::null())
@@ -33,6 +28,11 @@ mod nightly {
 
     #[test]
     fn users_operate_a_cluster_in_a_browser() {
+        let default = || in_repository("target/tools/browser");
+        let tools = std::env::var_os("EUSTON_BROWSER_TOOLS").map_or_else(default, PathBuf::from);
+        if !tools.join("chromium").exists() {
+            return test_support::missing("Chromium and Playwright; run tests/fetch-browser.sh");
+        }
         run("browser.mjs");
     }
 }
