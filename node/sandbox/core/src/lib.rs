@@ -27,10 +27,12 @@ mod trap;
 mod trim;
 mod window;
 
-/// What `euston-sandbox` makes its `Runtime` from.
+/// What `euston-sandbox` makes its `Runtime` from, and what the test of the linker needs.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::host::rare::RareBindings;
+    pub use crate::host::{Linkers, imports_of, providers};
+    pub use crate::image::adapt::release_candidates;
     pub use crate::runtime::{Purpose, Runtime};
 }
 

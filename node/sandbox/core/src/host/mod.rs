@@ -67,7 +67,7 @@ fn link(provider: Provider, linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
 }
 
 /// Every name of a provider's rows at every version. A range stands for its first release.
-fn imports_of(provider: Provider) -> Vec<String> {
+pub fn imports_of(provider: Provider) -> Vec<String> {
     let mut imports = Vec::new();
     for row in TABLE.iter().filter(|row| row.provider == provider) {
         for version in row.versions {
@@ -83,18 +83,20 @@ fn imports_of(provider: Provider) -> Vec<String> {
     imports
 }
 
-fn providers() -> BTreeSet<Provider> {
+/// The providers that the table names.
+pub fn providers() -> BTreeSet<Provider> {
     TABLE.iter().map(|row| row.provider).collect()
 }
 
 /// The host functions, linked once per process.
-pub(crate) struct Linkers {
+pub struct Linkers {
     component: Linker<Guest>,
     pub(crate) module: wasmtime::Linker<ModuleGuest>,
 }
 
 impl Linkers {
-    pub(crate) fn new(engine: &Engine, rare: RareBindings) -> Result<Self, SandboxError> {
+    /// Links all host functions for `engine`.
+    pub fn new(engine: &Engine, rare: RareBindings) -> Result<Self, SandboxError> {
         Self::build(engine, rare).map_err(|error| SandboxError::Engine {
             reason: format!("linking the host functions: {}", wasmtime_chain(&error)),
         })
@@ -111,6 +113,11 @@ impl Linkers {
         Ok(Self { component, module })
     }
 
+    /// Fails unless the definitions that all components share satisfy the imports of this one.
+    pub fn check(&self, component: &Component) -> wasmtime::Result<()> {
+        self.component.instantiate_pre(component).map(drop)
+    }
+
     /// Resolves a component's imports. The linker is copied only for a component that needs definitions of its own.
     pub(crate) fn resolve(
         &self,
@@ -125,59 +132,5 @@ impl Linkers {
         unavailable::link(&mut linker, component)?;
         keyvalue::link_spin_batch(&mut linker, component)?;
         linker.instantiate_pre(component)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Whether the linker defines this interface. Imports it as a function: the error message then
-    /// distinguishes a type mismatch from a missing name.
-    fn linked(linkers: &Linkers, engine: &Engine, import: &str) -> bool {
-        let text = format!("(component (import \"{import}\" (func)))");
-        let wasm = wat::parse_str(text).expect("a component");
-        let wasm = crate::image::adapt::release_candidates(wasm.into()).expect("parses");
-        let component = Component::new(engine, wasm).expect("compiles");
-        let error = match linkers.component.instantiate_pre(&component) {
-            Ok(_) => panic!("{import} is a function"),
-            Err(error) => wasmtime_chain(&error),
-        };
-        match (
-            error.contains("expected function found instance"),
-            error.contains("implementation is missing"),
-        ) {
-            (true, false) => true,
-            (false, true) => false,
-            _ => panic!("{import}: {error}"),
-        }
-    }
-
-    #[test]
-    fn the_linker_has_every_interface_of_the_table() {
-        let types_only = [
-            "wasi:cli/types",
-            "fermyon:spin/http-types",
-            "fermyon:spin/rdbms-types",
-            "fermyon:spin/redis-types",
-        ];
-        let engine = Engine::default();
-        let linkers = Linkers::new(&engine, RareBindings::compile_here()).expect("linkers");
-        for provider in providers() {
-            for import in imports_of(provider) {
-                if !types_only.contains(&euston_interfaces::split(&import).0) {
-                    let expect = provider != Provider::Unsupported;
-                    assert_eq!(linked(&linkers, &engine, &import), expect, "{import}");
-                }
-            }
-        }
-        for (import, expect) in [
-            ("wasi:io/poll@0.2.12", true),
-            ("wasi:http/client@0.3.2", true),
-            ("acme:db/query@0.2.0", false),
-            ("wasi:cli/environment@0.4.0", false),
-        ] {
-            assert_eq!(linked(&linkers, &engine, import), expect, "{import}");
-        }
     }
 }

@@ -80,8 +80,6 @@ const P1_FUNCTIONS: [&str; 46] = [
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::Linkers;
-    use crate::host::rare::RareBindings;
     use crate::limits::{Limits, MemoryAccount};
     use std::collections::BTreeSet;
     use std::sync::Arc;
@@ -90,12 +88,12 @@ mod tests {
     #[test]
     fn the_functions_of_wasi_0_1_are_those_of_the_linker() {
         let engine = Engine::default();
-        let linkers = Linkers::new(&engine, RareBindings::compile_here()).expect("linkers");
+        let mut linker = Linker::new(&engine);
+        link(&mut linker).expect("links");
         let account = || Arc::new(MemoryAccount::new(None));
         let guest = ModuleGuest::for_tests(Limits::new(account(), account()));
         let mut store = wasmtime::Store::new(&engine, guest);
-        let linked: BTreeSet<String> = linkers
-            .module
+        let linked: BTreeSet<String> = linker
             .iter(&mut store)
             .map(|(module, name, _)| {
                 assert_eq!(module, WASI_P1);

@@ -141,7 +141,7 @@ fn modernize(wasm: Bytes, info: ImageInfo) -> Result<(Bytes, ImageInfo), ImageEr
 ///
 /// `0.3.0-rc…` becomes `0.3.0+rc…`. Build metadata does not affect compatibility, and keeps the name distinct in a
 /// component that imports both versions.
-pub(crate) fn release_candidates(component: Bytes) -> Result<Bytes, ImageError> {
+pub fn release_candidates(component: Bytes) -> Result<Bytes, ImageError> {
     rename(component, |section, name| {
         let (interface, version) = euston_interfaces::split(name);
         (version == WASI_P3_CANDIDATE
