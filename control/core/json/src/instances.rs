@@ -20,6 +20,12 @@ macro_rules! instances {
             $($(
                 black_box(crate::from_str::<$group::$version::$type> as fn(_) -> _);
                 black_box(crate::to_vec::<$group::$version::$type> as fn(_) -> _);
+                // Unoptimised crates share every instance, and most test programs use these two.
+                #[cfg(debug_assertions)]
+                {
+                    black_box(serde_json::from_value::<$group::$version::$type> as fn(_) -> _);
+                    black_box(serde_json::to_value::<&$group::$version::$type> as fn(_) -> _);
+                }
             )*)*
         }
     };
