@@ -84,5 +84,14 @@ build() {
 }
 
 mkdir -p dist
-build wasm32-wasip2 .wasm "$components"
+# Apart from the others, Spin's SDK gets the features that it has in the Rust template, whose test reuses this build.
+spin="" others=""
+for name in $components; do
+    case $name in
+        spin-*) spin="$spin $name" ;;
+        *) others="$others $name" ;;
+    esac
+done
+build wasm32-wasip2 .wasm "$others"
+build wasm32-wasip2 .wasm "$spin"
 build wasm32-wasip1 .wasip1.wasm "$modules"
