@@ -4,7 +4,7 @@
 #
 #   tests/cargo-test.sh [ARGS OF cargo test...]
 #
-# EUSTON_TEST_JOBS is the number of programs at a time, by default 2. With EUSTON_TEST_TIMES set, it prints each test's time.
+# EUSTON_TEST_JOBS is the number of programs at a time, by default 3. With EUSTON_TEST_TIMES set, it prints each test's time.
 #
 # Cargo builds and selects the programs, and calls this script as their runner. The runner only records each command with
 # its directory and environment. The recorded commands run after cargo has finished.
@@ -14,7 +14,7 @@ shopt -s nullglob
 # These keep the cores busy by themselves, or wait for low-priority threads.
 exclusive=(euston/journeys euston-sandbox/sandbox)
 # These start first, so that none runs alone at the end.
-long=(raft-store/raft_store euston-tests/integration)
+long=(raft-store/raft_store euston-tests/integration euston-data-log/data_log)
 
 # record QUEUE PROGRAM ARGS...
 record() {
@@ -27,7 +27,7 @@ record() {
     [[ " ${exclusive[*]} " != *" $name "* ]] || group=exclusive
     [[ " ${long[*]} " != *" $name "* ]] || group=long
     # These tests wait for their clusters much of the time, so one per core would leave the cores idle.
-    [[ $name != euston/journeys ]] || export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))}
+    [[ $name != euston/journeys ]] || export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 3))}
     if [[ ${EUSTON_TEST_TIMES:-} ]]; then
         # The flag is unstable. Only the test program sees this variable, not the compiler.
         set -- env RUSTC_BOOTSTRAP=1 "$@" -Z unstable-options --report-time
@@ -68,7 +68,7 @@ case ${1:-} in
     ;;
 esac
 
-jobs=${EUSTON_TEST_JOBS:-2}
+jobs=${EUSTON_TEST_JOBS:-3}
 if [[ ! $jobs =~ ^[1-9][0-9]*$ ]]; then
     echo "EUSTON_TEST_JOBS must be a positive number, not '$jobs'" >&2
     exit 2
