@@ -4,13 +4,14 @@
 #   tests/run.sh                       the default set; needs rustup and a C compiler
 #   tests/run.sh --all [ARGS...]       also the tests that need outside tools, which it fetches, or root
 #   tests/run.sh --extended [ARGS...]  only the tests that are slow by nature
+#   tests/run.sh --build               fetches and builds what --all needs, and runs no test
 #
-# ARGS are those of `cargo nextest run`.
+# ARGS are those of `cargo nextest run`. If they begin with `-p PACKAGE`, no other package's tests are built.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-if (($#)) && [[ $1 != --all && $1 != --extended ]]; then
-    echo "usage: tests/run.sh [--all | --extended]" >&2
+if (($#)) && [[ $1 != --all && $1 != --extended && $* != --build ]]; then
+    echo "usage: tests/run.sh [--all | --extended | --build]" >&2
     echo "For one test: cargo test -p PACKAGE [--test PROGRAM] NAME" >&2
     exit 2
 fi
@@ -41,39 +42,52 @@ build_all_guests() {
     wasm-examples/build.sh --except "${guests[@]}"
 }
 
-# run_with_tools --all|--extended ARGS...
-run_with_tools() {
-    # `--test '*'` includes the programs with `test = false`. Cargo would ignore it beside `--tests` or `--all-targets`.
-    local targets=(--locked --workspace --lib --bins --test '*' --examples) profile=default fetch=(tests/fetch-tools.sh) packages
-    if [[ $1 == --extended ]]; then
-        profile=extended
-        fetch+=(--extended)
-    fi
-    packages=$(tests/missing-packages.sh)
+# `--test '*'` includes the programs with `test = false`. Cargo would ignore it beside `--tests` or `--all-targets`.
+programs=(--workspace --lib --bins --test '*' --examples)
+
+# prepare [--extended]: fetches the tools, and builds the guests and $programs.
+prepare() {
+    local packages
+    packages=$(tests/missing-packages.sh "$@")
     if [[ $packages ]]; then
         echo "MISSING system packages. On Debian, run: sudo apt-get update && sudo apt-get install $packages" | tee -a "$EUSTON_SKIP_LOG" >&2
         [[ ${CI:-} != true ]]
     fi
-    in_background tools "${fetch[@]}"
+    in_background tools tests/fetch-tools.sh "$@"
     in_background guests build_all_guests
-    cargo test --no-run "${targets[@]}"
+    ((${#programs[@]} == 0)) || cargo test --no-run --locked "${programs[@]}"
     wait_for guests
     wait_for tools || [[ ${CI:-} != true ]]
     echo "Built after $SECONDS s."
+}
+
+# run_with_tools --all|--extended ARGS...
+run_with_tools() {
+    local profile=default
+    [[ ${2:-} != -p ]] || programs=()
+    if [[ $1 == --extended ]]; then
+        profile=extended
+        prepare --extended
+    else
+        prepare
+    fi
     # Most of the time goes to tests that wait for their clusters, so one per core would leave the cores idle.
     export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) + 4))}
     # Without bytecode, each start of a client would compile its libraries again.
     unset PYTHONDONTWRITEBYTECODE
     # The tests start kubectl thousands of times, and each start would collect garbage several times.
     export GOGC=800
-    PATH=$PATH:$PWD/target/tools/nextest/bin cargo nextest run --profile "$profile" "${targets[@]}" "${@:2}" || status=$?
+    PATH=$PATH:$PWD/target/tools/nextest/bin cargo nextest run --profile "$profile" --locked "${programs[@]}" "${@:2}" || status=$?
 }
 
-if (($#)); then
-    run_with_tools "$@"
-else
-    run_default
-fi
+case ${1:-} in
+'') run_default ;;
+--build)
+    prepare
+    exit
+    ;;
+*) run_with_tools "$@" ;;
+esac
 
 if [[ -s $EUSTON_SKIP_LOG ]]; then
     printf '\nMissing prerequisites:\n'

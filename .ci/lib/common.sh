@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What .ci/run and .ci/extended share: the machine's set-up, the cached checkout, and timed steps.
+# What the scripts in .ci share: the machine's set-up, the cached checkout, and timed steps.
 
 export CI=true PATH=$PATH:/usr/sbin:/sbin
 cache=$(realpath -m "${EUSTON_CI_CACHE:-/var/cache/euston-ci}")
@@ -8,9 +8,11 @@ umask 022
 # Without bytecode, each start of pip would compile it again.
 unset PYTHONDONTWRITEBYTECODE
 
+# install_packages [--extended]
+# shellcheck disable=SC2120 # The scripts that run nightly tests pass the flag.
 install_packages() {
     local missing packages
-    missing=$(tests/missing-packages.sh)
+    missing=$(tests/missing-packages.sh "$@")
     read -ra packages <<<"$missing"
     command -v shellcheck >/dev/null || packages+=(shellcheck)
     command -v mkfs.ext4 >/dev/null || packages+=(e2fsprogs)
@@ -30,7 +32,8 @@ enter_cache() {
             echo "$1 needs root: sudo --preserve-env env \"PATH=\$PATH\" $*" >&2
             exit 2
         fi
-        export EUSTON_CI_SOURCE=$PWD EUSTON_CI_CACHE=$cache EUSTON_CI_STARTED=$EPOCHSECONDS
+        EUSTON_CI_CPU=$(cpu_seconds)
+        export EUSTON_CI_CPU EUSTON_CI_SOURCE=$PWD EUSTON_CI_CACHE=$cache EUSTON_CI_STARTED=$EPOCHSECONDS
         install_packages
         system=$(rustc -V && cc --version && python3 -c 'import sys; print(sys.version, sys.base_prefix)' && node -v)
         EUSTON_CI_SYSTEM=$system exec python3 -B .ci/lib/cache.py "$cache" "$@"
@@ -38,7 +41,7 @@ enter_cache() {
     # shellcheck source=tests/background.sh
     . tests/background.sh
     SECONDS=$((EPOCHSECONDS - EUSTON_CI_STARTED))
-    current_step="system packages and the cache" step_started=0
+    current_step="system packages and the cache" step_started=0 step_cpu=$EUSTON_CI_CPU
     : >"$scratch/tests"
     trap 'report $?; stop_background' EXIT
     trap 'exit 143' TERM
@@ -57,6 +60,8 @@ configure_cargo() {
     # These are the variables that `cargo clippy -- -D warnings` sets.
     export RUSTC_WORKSPACE_WRAPPER=clippy-driver
     export CLIPPY_ARGS="-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__"
+    # Unlike with .cargo/config.toml, the compiler also keeps the memory that it frees, so that the kernel clears each page once.
+    export MALLOC_CONF=thp:always,metadata_thp:always,dirty_decay_ms:-1
     give_builds_to root
 }
 
@@ -84,13 +89,18 @@ without_root() {
     return "$status"
 }
 
+# The CPU time of the whole machine, which includes the processes that tests kill without waiting for them.
+cpu_seconds() {
+    awk -v ticks="$(getconf CLK_TCK)" '$1 == "cpu" { print int(($2 + $3 + $4 + $7 + $8) / ticks) }' /proc/stat
+}
+
 end_step() {
-    printf '%6d s  %s\n' $((SECONDS - step_started)) "$current_step" >>"$scratch/steps"
+    printf '%6d s %6d CPU-s  %s\n' $((SECONDS - step_started)) $(($(cpu_seconds) - step_cpu)) "$current_step" >>"$scratch/steps"
 }
 
 step() {
     end_step
-    current_step=$1 step_started=$SECONDS
+    current_step=$1 step_started=$SECONDS step_cpu=$(cpu_seconds)
     printf '\n=== %s (%s s so far)\n' "$1" "$SECONDS"
 }
 
