@@ -72,7 +72,7 @@ run_with_tools() {
         prepare
     fi
     # Most of the time goes to tests that wait for their clusters, so one per core would leave the cores idle.
-    export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) + 4))}
+    export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$(($(nproc) + 6))}
     # Without bytecode, each start of a client would compile its libraries again.
     unset PYTHONDONTWRITEBYTECODE
     # The tests start kubectl thousands of times, and each start would collect garbage several times.

@@ -65,6 +65,12 @@ configure_cargo() {
     give_builds_to root
 }
 
+build_guests() {
+    # The same two builds as in tests/run.sh, so that the cached guests stay valid.
+    xargs wasm-examples/build.sh <tests/default-guests.txt
+    xargs wasm-examples/build.sh --except <tests/default-guests.txt
+}
+
 # give_builds_to USER. Only root sees the outside tools, which a fresh clone lacks.
 give_builds_to() {
     find "$CARGO_HOME" target wasm-examples/{target,dist} -path target/tools -prune -o ! -user "$1" -exec chown -h "$1:" {} +
