@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::ensure;
 use tempfile::NamedTempFile;
 
-/// Removed when it is dropped before [`PartialFile::persist`].
+/// Only its owner can read it. It is removed when it is dropped before [`PartialFile::persist`].
 pub(crate) struct PartialFile {
     file: NamedTempFile,
     target: PathBuf,

@@ -43,6 +43,7 @@ fn cache_file(download: &Download) -> Option<PathBuf> {
     Some(downloads.join(download.digest.replace(':', "-")))
 }
 
+/// Does not sync: after a power cut, a damaged file fails its digest and is downloaded again.
 fn store(file: &Path, data: &[u8]) -> anyhow::Result<()> {
     let directory = file.parent().context("no cache directory")?;
     std::fs::create_dir_all(directory)?;

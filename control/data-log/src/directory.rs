@@ -13,6 +13,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use euston_platform::replace::replace_file;
 use raft_store::OpenError;
 
 /// The name of the directory in a server's data directory.
@@ -98,12 +99,10 @@ impl Directory {
     pub(crate) fn set_identity(&self, Identity { of, name }: &Identity) -> io::Result<()> {
         let mut builder = fs::DirBuilder::new();
         builder.recursive(true).mode(0o700).create(&self.0)?;
-        let temporary = self.0.join(IDENTITY).with_extension("tmp");
-        let mut file = File::create(&temporary)?;
-        writeln!(file, "{:016x} {:016x} {name}", of.cluster, of.server)?;
-        file.sync_all()?;
-        fs::rename(temporary, self.0.join(IDENTITY))?;
-        File::open(&self.0)?.sync_all()?;
+        let path = self.0.join(IDENTITY);
+        replace_file(&path, &path.with_extension("tmp"), 0o666, |file| {
+            writeln!(file, "{:016x} {:016x} {name}", of.cluster, of.server)
+        })?;
         self.sync_parent()
     }
 

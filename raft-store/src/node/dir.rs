@@ -258,25 +258,12 @@ fn list(dir: &Path) -> Result<Vec<PathBuf>, OpenError> {
     }
 }
 
-/// Writes a file atomically and durably.
+/// Writes a file atomically and durably, through a temporary name that the next start ignores.
 pub(super) fn write_whole(
     path: &Path,
     write: impl FnOnce(&mut File) -> io::Result<()>,
 ) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let result = (|| {
-        let mut file = File::create(&temporary)?;
-        write(&mut file)?;
-        file.sync_all()?;
-        drop(file);
-        fs::rename(&temporary, path)?;
-        sync_dir(path.parent().unwrap_or(Path::new(".")))
-    })();
-    if result.is_err() {
-        // Whether it can be removed or not, the next start ignores it.
-        let _ = fs::remove_file(&temporary);
-    }
-    result
+    euston_platform::replace::replace_file(path, &path.with_extension("tmp"), 0o666, write)
 }
 
 /// Makes what was created, renamed or removed in a directory durable.

@@ -35,6 +35,7 @@ pub(super) fn get(
     let stored = begun.and_then(|mut next| {
         next.write_all(key.as_bytes())?;
         layer.save(&mut next)?;
+        // The file is not synced: after a power cut, a damaged one fails its checksum.
         Ok(next.persist(file)?)
     });
     if let Err(error) = stored {

@@ -22,6 +22,7 @@ use tokio::io::AsyncWriteExt;
 use crate::common::destination::{self, Access};
 use crate::common::global::Global;
 use crate::common::output::Format;
+use crate::common::partial_file::PartialFile;
 use crate::common::{cluster, output};
 
 #[derive(Subcommand, Debug, Clone)]
@@ -106,13 +107,7 @@ async fn save(file: &Path, global: &Global) -> anyhow::Result<()> {
         .get(BYTES_ABOUT)
         .and_then(|value| value.to_str().ok()?.parse().ok());
     let progress = progress(about, global.output);
-    // Beside the file, and under its name when it is whole and checked.
-    let partial = Partial(PathBuf::from(format!("{shown}.partial")));
-    // It holds every Secret. A left-over file might have other permissions.
-    let _ = tokio::fs::remove_file(&partial.0).await;
-    let mut options = tokio::fs::File::options();
-    let options = options.write(true).create_new(true).mode(0o600);
-    let mut out = options.open(&partial.0).await.with_context(attempt)?;
+    let (partial, mut out) = PartialFile::create(file).with_context(attempt)?;
     loop {
         let frame = tokio::time::timeout(STALLED, body.frame())
             .await
@@ -123,24 +118,13 @@ async fn save(file: &Path, global: &Global) -> anyhow::Result<()> {
             out.write_all(&data).await.with_context(attempt)?;
         }
     }
+    out.flush().await.with_context(attempt)?;
     out.sync_all().await.with_context(attempt)?;
     drop(out);
     progress.finish_and_clear();
-    let found = check(&partial.0).await?;
-    tokio::fs::rename(&partial.0, file)
-        .await
-        .with_context(attempt)?;
+    let found = check(partial.path()).await?;
+    partial.persist().with_context(attempt)?;
     show(file, &found, global.output)
-}
-
-/// A file that goes unless it gets another name.
-struct Partial(PathBuf);
-
-impl Drop for Partial {
-    fn drop(&mut self) {
-        // Not there when all went well.
-        let _ = std::fs::remove_file(&self.0);
-    }
 }
 
 fn progress(bytes: Option<u64>, format: Format) -> ProgressBar {

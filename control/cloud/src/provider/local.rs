@@ -4,7 +4,7 @@
 //! `alive` as its stdin, so the kernel releases it exactly when the process ends.
 
 use std::fs::{self, File, TryLockError};
-use std::io;
+use std::io::{self, Write};
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use euston_api::names;
+use euston_platform::replace::replace_file;
 use k8s_openapi::api::core::v1::NodeAddress;
 use rustix::process::{Pid, Signal, getuid, kill_process};
 use sha2::{Digest, Sha256};
@@ -117,8 +118,12 @@ impl Local {
             File::create(dir.join("agent.log"))?,
         );
         alive.try_lock()?;
-        fs::write(dir.join("instance.new"), serde_json::to_vec(&instance)?)?;
-        fs::rename(dir.join("instance.new"), dir.join(RECORD))?;
+        replace_file(
+            &dir.join(RECORD),
+            &dir.join("instance.new"),
+            0o666,
+            |file| file.write_all(&serde_json::to_vec(&instance)?),
+        )?;
         // tokio reaps the child after its handle is dropped.
         tokio::process::Command::new("/bin/sh")
             .args(["-c", LAUNCH, "sh"])

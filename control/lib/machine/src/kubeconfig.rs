@@ -1,13 +1,12 @@
 //! The administrator's kubeconfig: complete in one file, for kubectl and every other client.
 
-use std::fs;
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use euston_platform::replace::replace_file;
 use euston_tls::Identity;
 
 /// The file's name in the data directory.
@@ -49,27 +48,17 @@ pub fn render(server: &str, ca_pem: &str, admin: &Identity) -> String {
 /// When it cannot be written.
 pub fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     let temporary = path.with_extension("tmp");
-    let write = || -> std::io::Result<()> {
-        // A leftover file might have other permissions.
-        match fs::remove_file(&temporary) {
-            Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e),
-            _ => {}
-        }
-        let mut file = fs::OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&temporary)?;
-        file.write_all(text.as_bytes())?;
-        fs::rename(&temporary, path)
-    };
-    write().with_context(|| format!("cannot write the kubeconfig {}", path.display()))
+    replace_file(path, &temporary, 0o600, |file| {
+        file.write_all(text.as_bytes())
+    })
+    .with_context(|| format!("cannot write the kubeconfig {}", path.display()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use kube::config::{Config, KubeConfigOptions, Kubeconfig};
+    use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
     #[tokio::test]

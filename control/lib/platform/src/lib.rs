@@ -14,6 +14,7 @@
 //! | [`isolation`] | Landlock and seccomp, for a process that needs files and the network |
 //! | [`machine`] | Identity and CPU usage of the machine |
 //! | [`process`] | Settings and usage of this process and its threads |
+//! | [`replace`] | Atomic and durable replacement of a file |
 //! | [`resources`] | Memory and CPU capacity, within cgroup limits |
 
 pub mod activity;
@@ -28,6 +29,7 @@ pub mod process;
 mod procfs;
 #[doc(hidden)]
 pub mod progress;
+pub mod replace;
 pub mod resources;
 #[doc(hidden)]
 pub mod stdio;

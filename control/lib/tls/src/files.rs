@@ -1,9 +1,11 @@
 //! Reading and atomically replacing small secret files: keys, certificates, tokens.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+
+use euston_platform::replace::replace_file;
 
 use crate::TlsError;
 
@@ -53,22 +55,10 @@ pub fn write(path: &Path, text: &str, access: Access) -> Result<(), TlsError> {
     };
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(format!(".{}.tmp", std::process::id()));
-    let temporary = Path::new(&temporary);
-    // `mode` applies only to a new file. If a left-over one cannot be removed, creating fails.
-    let _ = fs::remove_file(temporary);
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(temporary)
-        .map_err(io("create", temporary))?;
-    file.write_all(text.as_bytes())
-        .and_then(|()| file.sync_all())
-        .map_err(io("write", temporary))?;
-    fs::rename(temporary, path).map_err(io("replace", path))?;
-    File::open(dir)
-        .and_then(|d| d.sync_all())
-        .map_err(io("sync", dir))
+    replace_file(path, Path::new(&temporary), mode, |file| {
+        file.write_all(text.as_bytes())
+    })
+    .map_err(io("write", path))
 }
 
 /// Removes a file durably, if it exists.

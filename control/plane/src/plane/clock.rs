@@ -1,8 +1,7 @@
 //! Keeps this server's cluster time: compares clocks with the other servers, reports a difference, and saves the timeline.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -11,6 +10,7 @@ use axum::handler::HandlerWithoutStateExt;
 use euston_apiserver::routes::{Access, Flow, Route, Routes};
 use euston_clock::{Offset, PATH, Reading, Saved};
 use euston_management::query;
+use euston_platform::replace::replace_file;
 use euston_tls::HttpsClient;
 use futures::future::join_all;
 use http::Method;
@@ -125,12 +125,9 @@ fn load(file: &Path) -> io::Result<Saved> {
 }
 
 fn save(file: &Path) -> io::Result<()> {
-    let (partial, mut options) = (file.with_extension("new"), File::options());
-    options.write(true).create(true).truncate(true).mode(0o600);
-    let mut new = options.open(&partial)?;
-    new.write_all(&serde_json::to_vec(&euston_clock::save())?)?;
-    new.sync_data()?;
-    fs::rename(partial, file)
+    replace_file(file, &file.with_extension("new"), 0o600, |new| {
+        new.write_all(&serde_json::to_vec(&euston_clock::save())?)
+    })
 }
 
 pub(super) fn routes() -> Routes {

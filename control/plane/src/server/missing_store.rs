@@ -3,12 +3,12 @@
 //! A new store would refer to none of the images and pods beside it, so they would be collected. A member that joined again
 //! under its old ID would have forgotten its votes.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
+use euston_platform::replace::replace_file;
 use raft_store::{Backup, Config, Store};
 
 /// The start of the name of a snapshot that [`rescue`] has written.
@@ -149,18 +149,12 @@ pub async fn rescue(store: &Store) -> anyhow::Result<()> {
 
 fn save(backup: Backup, path: PathBuf) -> io::Result<PathBuf> {
     let partial = path.with_file_name("rescue.tmp");
-    let mut file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&partial)?;
-    for chunk in backup {
-        file.write_all(&chunk?)?;
-    }
-    file.sync_all()?;
-    fs::rename(partial, &path)?;
-    File::open(path.with_file_name("."))?.sync_all()?;
+    replace_file(&path, &partial, 0o600, |file| {
+        for chunk in backup {
+            file.write_all(&chunk?)?;
+        }
+        Ok(())
+    })?;
     Ok(path)
 }
 

@@ -10,9 +10,10 @@
 
 use ahash::AHashMap;
 use euston_client::ObjectKey;
-use std::fs::{self, File, OpenOptions};
+use euston_platform::replace::replace_file;
+use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Write};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 const MAGIC: &str = "euston-checkpoint 1 ";
@@ -46,31 +47,17 @@ fn header(hasher: &blake3::Hasher) -> String {
 impl Log {
     /// Replaces the file atomically. Only its owner can read it, since it holds Secrets.
     pub(super) fn create(path: &Path, records: impl Iterator<Item = Record>) -> io::Result<Self> {
-        let temporary = path.with_extension("new");
-        // If a leftover cannot be removed, creating the file fails.
-        let _ = fs::remove_file(&temporary);
-        let mut options = OpenOptions::new();
-        let mut file = options
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&temporary)?;
-        let write = || {
+        replace_file(path, &path.with_extension("new"), 0o600, |file| {
             file.write_all(&[b' '; HEADER_BYTES])?;
             let empty = Self {
-                file,
+                file: file.try_clone()?,
                 hasher: blake3::Hasher::new(),
                 initial_bytes: 0,
             };
             let mut log = empty.append(records)?;
             log.initial_bytes = log.hasher.count();
-            log.file.sync_data()?;
-            fs::rename(&temporary, path)?;
-            File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()?;
             Ok(log)
-        };
-        // A partial file would only take space on a disk that is probably full.
-        write().inspect_err(|_| drop(fs::remove_file(&temporary)))
+        })
     }
 
     /// Adds records. After a failure the file is still valid, but cannot be appended to.

@@ -421,6 +421,7 @@ impl Store {
         self.save().await
     }
 
+    /// Does not sync, like the contents: after a power cut, the images of a damaged index are pulled again.
     async fn save(&self) -> io::Result<()> {
         let (dir, index) = (self.dir.clone(), self.index.clone());
         let write = move || -> io::Result<()> {

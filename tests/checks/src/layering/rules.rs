@@ -146,6 +146,7 @@ pub const ALLOWED: &[Rule] = &[
         &[
             "euston-api",
             "euston-interfaces",
+            "euston-platform",
             "euston-tls",
             "euston-spin",
             "fuzz-support",
@@ -297,6 +298,7 @@ pub const ALLOWED: &[Rule] = &[
             "euston-api",
             "euston-client",
             "euston-join",
+            "euston-platform",
             "euston-scheduler",
             "fuzz-support",
         ],

@@ -9,6 +9,7 @@
 //! ```
 
 use crate::volumes::tree;
+use euston_platform::replace::replace_file;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -188,10 +189,8 @@ impl Directories {
             return Ok(());
         }
         fs::create_dir_all(&records)?;
-        let mut file = tempfile::NamedTempFile::new_in(&records)?;
-        file.write_all(&text)?;
-        file.as_file().sync_all()?;
-        file.persist(path).map(drop).map_err(|failed| failed.error)
+        let temporary = records.join(format!(".tmp{:x}", rand::random::<u64>()));
+        replace_file(&path, &temporary, 0o600, |file| file.write_all(&text))
     }
 
     pub(crate) fn forget(&self, handle: &str) -> io::Result<()> {

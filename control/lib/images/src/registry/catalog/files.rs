@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use euston_platform::replace::replace_file;
 use tokio::sync::{RwLock, watch};
 
 use super::{Catalog, CatalogError, Stored, Swap};
@@ -82,17 +83,11 @@ impl Files {
 
     async fn write(&self, name: &str, value: Option<Bytes>) -> io::Result<()> {
         let (dir, path) = (self.dir.clone(), self.path(name));
-        blocking(move || {
-            if let Some(value) = value {
-                let temporary = path.with_extension("tmp");
-                let mut file = File::create(&temporary)?;
-                file.write_all(&value)?;
-                file.sync_all()?;
-                fs::rename(&temporary, &path)?;
-            } else {
-                fs::remove_file(&path)?;
-            }
-            File::open(dir)?.sync_all()
+        blocking(move || match value {
+            Some(value) => replace_file(&path, &path.with_extension("tmp"), 0o666, |file| {
+                file.write_all(&value)
+            }),
+            None => fs::remove_file(&path).and_then(|()| File::open(dir)?.sync_all()),
         })
         .await
     }
