@@ -29,6 +29,7 @@ mod standby;
 pub(crate) mod system_files;
 pub(crate) mod tokens;
 pub(crate) mod tree;
+mod zone_files;
 
 use crate::configs::{ConfigKey, ConfigKind};
 use crate::env::Sources;
