@@ -10,6 +10,7 @@ use cap_std::fs::{Dir, File, Metadata, MetadataExt};
 use tar::{EntryType, Header};
 
 use crate::database::{self, Reserve, Writers};
+use crate::modes::visible_mode;
 use crate::{DEPTH_MAX, Error, Summary, if_present};
 
 const BLOCK: u64 = 512;
@@ -85,7 +86,13 @@ impl Exporter<'_, '_> {
             return Err(Error::refused(path, "is nested too deeply"));
         }
         let own = dir.dir_metadata().map_err(Error::io(path))?;
-        let written = self.header(EntryType::Directory, &path.join(""), &own, 0, None);
+        let written = self.header(
+            EntryType::Directory,
+            &path.join(""),
+            (&own, visible_mode(dir, ".", &own)),
+            0,
+            None,
+        );
         written.map_err(Error::io(path))?;
         for entry in dir.entries().map_err(Error::io(path))? {
             let name = entry.map_err(Error::io(path))?.file_name();
@@ -107,7 +114,13 @@ impl Exporter<'_, '_> {
     fn leaf(&mut self, dir: &Dir, name: &OsStr, path: &Path, found: &Metadata) -> io::Result<()> {
         if found.is_symlink() {
             return match if_present(dir.read_link_contents(name))? {
-                Some(target) => self.header(EntryType::Symlink, path, found, 0, Some(&target)),
+                Some(target) => self.header(
+                    EntryType::Symlink,
+                    path,
+                    (found, found.mode()),
+                    0,
+                    Some(&target),
+                ),
                 None => Ok(()),
             };
         }
@@ -124,7 +137,13 @@ impl Exporter<'_, '_> {
             && !is_database
             && let Some(first) = self.links.get(&found.ino()).cloned()
         {
-            return self.header(EntryType::Link, path, found, 0, Some(&first));
+            return self.header(
+                EntryType::Link,
+                path,
+                (found, visible_mode(dir, name, found)),
+                0,
+                Some(&first),
+            );
         }
         self.account(found)?;
         if let Some(writers) = self.writers.as_ref().filter(|_| is_database) {
@@ -133,14 +152,15 @@ impl Exporter<'_, '_> {
                 if copy.name != name {
                     self.account(&copy.original)?;
                 }
-                self.file(&path, &copy.original, size, &mut copy.content)?;
+                let mode = visible_mode(dir, &copy.name, &copy.original);
+                self.file(&path, (&copy.original, mode), size, &mut copy.content)?;
             }
             return Ok(());
         }
         let Some(file) = if_present(dir.open(name))? else {
             return Ok(());
         };
-        self.plain_file(path, file)?;
+        self.plain_file(path, file, visible_mode(dir, name, found))?;
         if found.nlink() > 1 {
             self.links_bytes += path.as_os_str().len() + size_of::<(u64, PathBuf)>();
             if self.links_bytes > LINKS_BYTES_MAX {
@@ -163,7 +183,7 @@ impl Exporter<'_, '_> {
         }
     }
 
-    fn plain_file(&mut self, path: &Path, mut file: File) -> io::Result<()> {
+    fn plain_file(&mut self, path: &Path, mut file: File, mode: u32) -> io::Result<()> {
         let (mut metadata, mut content) = (file.metadata()?, Vec::new());
         for attempt in 1.. {
             if metadata.len() > SMALL_BYTES_MAX {
@@ -172,19 +192,24 @@ impl Exporter<'_, '_> {
             (&file).take(metadata.len()).read_to_end(&mut content)?;
             let after = file.metadata()?;
             if attempt == SMALL_ATTEMPTS || database::stamp(&after) == database::stamp(&metadata) {
-                return self.file(path, &after, content.len() as u64, &mut &content[..]);
+                return self.file(
+                    path,
+                    (&after, mode),
+                    content.len() as u64,
+                    &mut &content[..],
+                );
             }
             metadata = after;
             content.clear();
             file.rewind()?;
         }
-        self.file(path, &metadata, metadata.len(), &mut file)
+        self.file(path, (&metadata, mode), metadata.len(), &mut file)
     }
 
     fn file(
         &mut self,
         path: &Path,
-        metadata: &Metadata,
+        metadata: (&Metadata, u32),
         size: u64,
         content: &mut dyn Read,
     ) -> io::Result<()> {
@@ -206,7 +231,7 @@ impl Exporter<'_, '_> {
         &mut self,
         kind: EntryType,
         path: &Path,
-        metadata: &Metadata,
+        (metadata, mode): (&Metadata, u32),
         size: u64,
         target: Option<&Path>,
     ) -> io::Result<()> {
@@ -225,7 +250,7 @@ impl Exporter<'_, '_> {
             }
         }
         let mut header = new_header(kind, name, target, size);
-        header.set_mode(metadata.mode() & 0o777);
+        header.set_mode(mode & 0o777);
         header.set_mtime(u64::try_from(metadata.mtime()).unwrap_or_default());
         header.set_cksum();
         self.summary.files += u64::from(kind != EntryType::Directory);

@@ -1,9 +1,7 @@
 //! Reading a tar archive into a directory.
 
 use std::cell::Cell;
-use std::fs::Permissions;
 use std::io::{self, BufWriter, Read, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -172,8 +170,7 @@ fn create(root: &Dir, path: &Path, item: Item<'_>) -> io::Result<()> {
     match item {
         Item::Directory { mode } => {
             root.create_dir_all(path)?;
-            let mode = Permissions::from_mode(mode | 0o700);
-            root.set_permissions(path, cap_std::fs::Permissions::from_std(mode))
+            crate::modes::restore(&root.open(path)?.into_std(), mode, true)
         }
         Item::File {
             mode,
@@ -185,7 +182,7 @@ fn create(root: &Dir, path: &Path, item: Item<'_>) -> io::Result<()> {
             let mut out = BufWriter::with_capacity(BUFFER_BYTES, &file);
             io::copy(content, &mut out)?;
             out.flush()?;
-            file.set_permissions(Permissions::from_mode(mode | 0o400))?;
+            crate::modes::restore(&file, mode, false)?;
             if let Some(time) = UNIX_EPOCH.checked_add(Duration::from_secs(modified)) {
                 file.set_modified(time)?;
             }

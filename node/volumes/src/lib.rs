@@ -8,6 +8,7 @@ mod export;
 mod extract;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
+mod modes;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,8 @@ use std::path::{Path, PathBuf};
 pub use database::{Reserve, Writers};
 pub use export::{export, export_within};
 pub use extract::{check, extract};
+#[doc(hidden)]
+pub use modes::visible_mode;
 
 /// Nested directories. Each level holds a descriptor and a stack frame.
 const DEPTH_MAX: usize = 128;

@@ -82,6 +82,24 @@ fn a_volume_round_trips_also_through_the_systems_tar() {
     }
 }
 
+#[test]
+fn the_modes_that_guests_see_survive_and_leave_the_node_its_access() {
+    use euston_platform::modes;
+    let original = tempdir().unwrap();
+    fs::create_dir(original.path().join("dir")).unwrap();
+    fs::write(original.path().join("dir/file"), "kept").unwrap();
+    let entries = [("dir", 0, 0o700), ("dir/file", 0o200, 0o600)];
+    for (name, mode, _) in entries {
+        modes::set(&fs::File::open(original.path().join(name)).unwrap(), mode).unwrap();
+    }
+    let copy = extracted(&exported(original.path(), &|| Box::new(())));
+    for (name, mode, expected) in entries {
+        let file = fs::File::open(copy.path().join(name)).unwrap();
+        let real = file.metadata().unwrap().mode() & 0o777;
+        assert_eq!((modes::visible(&file, real), real), (mode, expected));
+    }
+}
+
 /// An archive of entries with a kind, a path and a link target.
 fn crafted(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
     let mut archive = Vec::new();

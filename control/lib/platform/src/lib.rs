@@ -24,7 +24,11 @@ pub mod descriptors;
 pub mod files;
 pub mod hardening;
 pub mod isolation;
+#[doc(hidden)]
+pub mod locks;
 pub mod machine;
+#[doc(hidden)]
+pub mod modes;
 pub mod process;
 mod procfs;
 #[doc(hidden)]

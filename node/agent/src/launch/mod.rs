@@ -13,6 +13,7 @@ mod setup;
 mod standby;
 mod start;
 mod termination_message;
+mod user;
 
 pub(crate) use setup::set_up;
 pub(crate) use standby::GrantedStandby;

@@ -17,7 +17,7 @@ use euston_client::reference;
 use euston_runtime::Limits;
 use euston_runtime::disk::on_disk;
 use euston_sandbox::space::Space;
-use euston_sandbox::{HostDir, LazyPopulator, Mount, SharedEnv};
+use euston_sandbox::{HostDir, LazyPopulator, Mount, SharedEnv, Sharing};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{ConfigMapProjection, Container, Pod, PodSpec, VolumeMount};
 use std::net::IpAddr;
@@ -109,6 +109,13 @@ impl ContainerSetup {
         mounts.append(&mut self.mounted.mounts);
         mounts.append(&mut self.mounted.files);
         mounts.append(&mut system.mounts);
+        let (user, group) = super::user::of(spec_of(pod), &self.container);
+        for mount in &mut mounts {
+            mount.host.set_owner(user, group);
+            if let Sharing::Pods(predecessor) = mount.host.sharing_mut() {
+                *predecessor = launcher.succession.running_predecessor();
+            }
+        }
         Ok(mounts)
     }
 

@@ -9,9 +9,9 @@ use euston_images::internal::RESERVED_DIRECTORY;
 use euston_sandbox::{HostDir, Mount};
 use std::any::Any;
 use std::collections::{HashMap, HashSet};
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io;
-use std::os::unix::fs::{MetadataExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 /// Beside a root: how many of its bytes came from the image.
@@ -106,6 +106,7 @@ impl ImageFiles {
             let to = root.join(inner.map_err(io::Error::other)?);
             if metadata.is_dir() {
                 fs::create_dir(&to)?;
+                fs::set_permissions(&to, Permissions::from_mode(0o755))?;
             } else if metadata.is_symlink() {
                 symlink(fs::read_link(from)?, to)?;
             } else if let Some(copy) = copies.get(&metadata.ino()) {
@@ -115,6 +116,8 @@ impl ImageFiles {
                 // This uses copy_file_range, which makes a reflink where it can.
                 io::copy(&mut File::open(from)?, &mut copy)?;
                 copy.set_modified(metadata.modified()?)?;
+                // Guests copy these bits into archives. The data directory keeps other users out.
+                copy.set_permissions(Permissions::from_mode(0o644))?;
                 if metadata.nlink() > 1 {
                     copies.insert(metadata.ino(), to);
                 }

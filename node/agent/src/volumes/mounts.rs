@@ -14,7 +14,7 @@ use crate::layout::volume_dir;
 use cap_std::ambient_authority;
 use cap_std::fs::{Dir, MetadataExt};
 use euston_sandbox::space::Space;
-use euston_sandbox::{HostDir, Mount};
+use euston_sandbox::{HostDir, Mount, Sharing};
 use k8s_openapi::api::core::v1 as core;
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -162,6 +162,7 @@ pub(crate) fn mounts(
                 if !mount.read_only {
                     mount.host.set_space(space(None));
                 }
+                *mount.host.sharing_mut() = sharing(pod_dir, volume);
                 seen.mounts.push(mount);
             }
             Mounted::File(file) => {
@@ -177,6 +178,23 @@ pub(crate) fn mounts(
         files.host.set_space(space_of(pod_dir, None));
     }
     Ok(seen)
+}
+
+/// What can use a volume's files.
+fn sharing(pod_dir: &Path, volume: &core::Volume) -> Sharing {
+    if volume.image.is_some() || is_generated(volume) {
+        return Sharing::Container;
+    }
+    // A claim may also be bound to a directory of the machine.
+    let is_provisioned = || {
+        let own = pod_dir.parent().map(|pods| pods.with_file_name("volumes"));
+        let target = volume_dir(pod_dir, &volume.name).read_link();
+        target.is_ok_and(|target| target.parent() == own.as_deref())
+    };
+    match volume.empty_dir.is_some() || is_provisioned() {
+        true => Sharing::Pods(None),
+        false => Sharing::Machine,
+    }
 }
 
 enum Mounted {

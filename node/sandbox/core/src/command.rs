@@ -7,6 +7,7 @@ use crate::cpu::task;
 use crate::engine::LARGE_STACK_BYTES;
 use crate::error::StartError;
 use crate::exit::Exit;
+use crate::host::open_files::FILE_HANDLES_MAX;
 use crate::host::sockets::SOCKET_HANDLES_MAX;
 use crate::http::resident::Worker;
 use crate::image::{Command, Image, Linked};
@@ -129,6 +130,13 @@ fn configure(store: &mut Store<Guest>, shared: &Arc<Shared>) {
     let info = shared.image.info();
     if uses(&info.imports, Provider::Sockets) {
         store.set_max_component_handles(store.max_component_handles() + SOCKET_HANDLES_MAX);
+    }
+    if info
+        .imports
+        .iter()
+        .any(|name| name.starts_with("euston:files/"))
+    {
+        store.set_max_component_handles(store.max_component_handles() + FILE_HANDLES_MAX);
     }
     let guest = store.data_mut();
     guest.process.clone_from(&shared.process);

@@ -57,6 +57,8 @@ pub use host::mount::{HostDir, LazyPopulator, Mount};
 pub use host::services::Extensions;
 #[doc(hidden)]
 pub use host::space;
+#[doc(hidden)]
+pub use host::unix::Sharing;
 pub use host::{databases, llm, messaging, sockets};
 pub use image::check::{check, unsupported_imports};
 pub use image::compiler::{Compiler, compile_for_parent};

@@ -3,7 +3,7 @@
 use crate::cpu::account::CpuAccount;
 use crate::cpu::slice;
 use crate::host::environment::{Program, at_terminal};
-use crate::host::file_writes::{Spaces, p1};
+use crate::host::file_writes::{CreationModes, Spaces, p1};
 use crate::host::mount::Files;
 use crate::host::open_files::{FileAccounts, OpenFiles};
 use crate::host::outbound::Hooks;
@@ -11,12 +11,15 @@ use crate::host::process::Readiness;
 use crate::host::services::{Extensions, HostServices};
 use crate::host::sockets::{GuestSockets, SocketsView};
 use crate::host::stdio::{Sink, Source};
+use crate::host::unix::directory_locks::Unguarded;
+use crate::host::unix::locks::Locks;
 use crate::http::resident::Worker;
 use crate::limits::{Limits, MemoryAccounts};
 use crate::process::Process;
 use crate::spec::{Echo, Exec, Input, Output, StdStream};
 use crate::trace::TraceScope;
 use crate::{ContainerSpec, StartError};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use wasmtime::component::ResourceTable;
 use wasmtime::{Engine, Store, UpdateDeadline};
@@ -177,6 +180,9 @@ impl Template {
                 tls: None,
                 wasi,
                 spaces,
+                creation_modes: None,
+                locks: None,
+                unguarded: Unguarded::default(),
                 http,
                 hooks: Hooks::new(&self.services.network, self.services.request_timeout),
                 sockets: GuestSockets {
@@ -213,6 +219,7 @@ impl Template {
             ModuleGuest {
                 wasi,
                 descriptors: p1::Descriptors::new(&spaces),
+                unguarded: Unguarded::default(),
                 open_files: OpenFiles::new(self.accounts.files.clone()),
                 limits: self.limits(),
             },
@@ -262,6 +269,11 @@ pub(crate) struct Guest {
     pub(crate) tls: Option<wasmtime_wasi_tls::WasiTlsCtx>,
     wasi: WasiCtx,
     pub(crate) spaces: Spaces,
+    /// Set by the first use of `euston:files`.
+    pub(crate) creation_modes: Option<CreationModes>,
+    /// Created with the first open file.
+    pub(crate) locks: Option<Arc<Mutex<Locks>>>,
+    pub(crate) unguarded: Unguarded,
     http: WasiHttpCtx,
     hooks: Hooks,
     sockets: GuestSockets,
@@ -295,6 +307,21 @@ impl Guest {
         }
     }
 
+    /// Counts a file that is about to be opened, and raises the limit on handles for it.
+    pub(crate) fn reserve_file(&mut self) -> Result<(), String> {
+        self.open_files.reserve_next(&mut self.table)?;
+        let sockets = self.sockets.open;
+        self.socket_view().count(sockets);
+        Ok(())
+    }
+
+    pub(crate) fn locks(&mut self) -> Arc<Mutex<Locks>> {
+        let new = || Locks::new(self.services.image_locks.clone(), self.open_files.another());
+        self.locks
+            .get_or_insert_with(|| Arc::new(Mutex::new(new())))
+            .clone()
+    }
+
     /// Whether it has ended each body that it began to send.
     pub(crate) fn has_sent_all(&mut self) -> bool {
         let mut all = self.table.iter_mut();
@@ -311,7 +338,7 @@ impl Guest {
             &mut self.sockets,
             &mut self.table,
             self.process.as_deref(),
-            HANDLES_MAX,
+            HANDLES_MAX + self.creation_modes.map_or(0, |_| self.open_files.handles()),
         )
     }
 }
@@ -341,6 +368,7 @@ pub(crate) struct ModuleGuest {
     /// Each call of the guest goes through [`Self::wasi`] first.
     pub(crate) wasi: WasiP1Ctx,
     pub(crate) descriptors: p1::Descriptors,
+    pub(crate) unguarded: Unguarded,
     open_files: OpenFiles,
     limits: Limits,
 }
@@ -366,6 +394,7 @@ impl ModuleGuest {
         Self {
             wasi: WasiCtx::builder().build_p1(),
             descriptors: p1::Descriptors::default(),
+            unguarded: Unguarded::default(),
             open_files: OpenFiles::new(FileAccounts::default()),
             limits,
         }

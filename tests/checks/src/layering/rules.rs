@@ -344,7 +344,7 @@ pub const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-volumes",
-        &["fuzz-support"],
+        &["euston-platform", "fuzz-support"],
         "volume archives are independent of Kubernetes and wasmtime",
     ),
     (

@@ -69,14 +69,10 @@ pub(super) const SECTIONS: &[Section] = &[
             ),
             (
                 &[
-                    "spec.securityContext.runAsUser",
-                    "spec.containers[].securityContext.runAsUser",
-                    "spec.securityContext.runAsGroup",
-                    "spec.containers[].securityContext.runAsGroup",
                     "spec.securityContext.fsGroup*",
                     "spec.securityContext.supplementalGroups*",
                 ],
-                "a sandbox has no users or groups, and files belong to the agent's user",
+                "a container has one group, and can access every file of its volumes",
             ),
             (
                 &[
@@ -86,7 +82,7 @@ pub(super) const SECTIONS: &[Section] = &[
                     "spec.volumes[].projected.sources[].*.items[].user",
                     "spec.volumes[].emptyDir.mode",
                 ],
-                "a sandbox sees no file owners or modes",
+                "the container's user owns every file, and modes restrict no guest",
             ),
             (
                 &[

@@ -17,13 +17,13 @@ fn a_warning_has_the_path_of_the_setting() {
     let template = json!({"spec": {
         "hostPID": true, "dnsPolicy": "None",
         "containers": [{}, {"readinessProbe": {"tcpSocket": {"host": "db"}}}],
-        "initContainers": [{"securityContext": {"runAsUser": 0}}],
+        "initContainers": [{"securityContext": {"runAsUser": 0, "privileged": true}}],
         "volumes": [{"nfs": {"server": "a"}}],
     }});
     let paths = [
         "spec.hostPID",
         "spec.dnsPolicy \"None\"",
-        "spec.initContainers[0].securityContext.runAsUser",
+        "spec.initContainers[0].securityContext.privileged",
         "spec.containers[1].readinessProbe.tcpSocket.host",
         "spec.volumes[0].nfs",
     ];

@@ -310,7 +310,8 @@ impl<W: Write> Packer<'_, W> {
         };
         let meta = meta.map_err(|error| about(path, error))?;
         let mut header = Header::new_gnu();
-        header.set_mode(meta.mode() & 0o777);
+        header
+            .set_mode(euston_volumes::visible_mode(dir, Path::new(".").join(inner), &meta) & 0o777);
         header.set_mtime(u64::try_from(meta.mtime()).unwrap_or_default());
         header.set_size(0);
         let shown = if name.as_os_str().is_empty() {

@@ -5,7 +5,7 @@ use super::policy::{Holder, Supply};
 use crate::eviction::threshold::{EvictionThresholds, Signal};
 use crate::volumes::tree::Size;
 use ahash::AHashMap;
-use euston_sandbox::space::{BLOCK_BYTES, Growth, Reservation, Space};
+use euston_sandbox::space::{BLOCK_BYTES, Growth, Reservation, Room, Space};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::fs::File;
@@ -256,6 +256,25 @@ impl Space for Account {
             claim,
             ..self.clone()
         }))
+    }
+
+    fn room(&self) -> BoxFuture<'_, Room> {
+        Box::pin(async move {
+            let (mut room, mut used) = (Room::UNLIMITED, Size::default());
+            if let Some(claim) = &self.claim
+                && let Some(limit) = claim.limit(false)
+            {
+                match claim.meter.read().0 {
+                    Some(_) => claim.meter.refresh(&self.disk.runtime, REFRESH_AGE),
+                    None => self.measure(&claim.meter).await,
+                }
+                (room.limit, used) = (Growth::new(limit.bytes, limit.files), claim.meter.used());
+            }
+            let (by_size, by_disk) = self.available(used);
+            let free = by_size.map_or(by_disk, |left| left.combine(by_disk, u64::min));
+            room.free = Growth::new(free.bytes, free.files);
+            room
+        })
     }
 
     fn boundary(&self) -> Option<usize> {

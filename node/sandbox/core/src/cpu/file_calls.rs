@@ -5,6 +5,7 @@
 
 use euston_shares::{Permit, Pool, Tenant};
 use std::cell::Cell;
+use std::io;
 use std::sync::Arc;
 
 thread_local! {
@@ -14,6 +15,15 @@ thread_local! {
 /// Records that the guest on this thread makes a file call.
 pub(crate) fn record() {
     HAS_CALLED.set(true);
+}
+
+/// Makes a file call for the guest on this thread.
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    call: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    record();
+    let call: Box<dyn FnOnce() -> io::Result<T> + Send> = Box::new(call);
+    tokio::task::spawn_blocking(call).await?
 }
 
 /// Whether the slice that has just ended made one.

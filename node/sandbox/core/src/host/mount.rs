@@ -2,6 +2,7 @@
 
 use super::file_writes::Spaces;
 use super::space::{Growth, Reservation, Space};
+use super::unix::Sharing;
 use crate::StartError;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -56,6 +57,8 @@ pub struct HostDir {
     filler: Option<Arc<dyn LazyPopulator>>,
     space: Option<Arc<dyn Space>>,
     is_node_wide: bool,
+    sharing: Sharing,
+    pub(super) owner: Option<(u32, u32)>,
     _keep: Option<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -86,6 +89,18 @@ impl HostDir {
     #[doc(hidden)]
     pub fn is_node_wide(&self) -> bool {
         self.is_node_wide
+    }
+
+    /// What else can use its files, and so how far their locks reach.
+    #[doc(hidden)]
+    pub fn sharing_mut(&mut self) -> &mut Sharing {
+        &mut self.sharing
+    }
+
+    /// Sets the user and the group that guests see as the owner of its files, and as their own.
+    #[doc(hidden)]
+    pub fn set_owner(&mut self, user: u32, group: u32) {
+        self.owner = Some((user, group));
     }
 
     /// Limits what guests write to it.
@@ -159,6 +174,7 @@ impl HostDir {
         Some(Self {
             make: Some(make),
             space: self.space.clone(),
+            owner: self.owner,
             ..Self::from(path)
         })
     }
@@ -188,6 +204,8 @@ impl<P: Into<PathBuf>> From<P> for HostDir {
             filler: None,
             space: None,
             is_node_wide: false,
+            sharing: Sharing::default(),
+            owner: None,
             _keep: None,
         }
     }
@@ -302,7 +320,8 @@ fn open<'a>(mounts: impl IntoIterator<Item = &'a Mount>) -> Result<(Opened, bool
         builder
             .preopened_dir(path, &mount.guest, permissions)
             .map_err(|error| mount.fail(crate::error::wasmtime_chain(&error)))?;
-        spaces.push(mount.host.space().filter(|_| !mount.read_only));
+        let space = mount.host.space().filter(|_| !mount.read_only);
+        spaces.push((space, mount.host.sharing.clone()));
         last = Some(mount);
     }
     let mut files = std::mem::take(builder.build().filesystem());

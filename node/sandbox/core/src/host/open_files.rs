@@ -8,13 +8,18 @@ use crate::cpu::file_calls;
 use euston_platform::descriptors::{self, Class};
 use euston_shares::{Ledger, Tenant};
 use parking_lot::Mutex;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 use wasmtime::component::ResourceTable;
 use wasmtime_wasi::filesystem::Descriptor;
 
 /// Files that a namespace may always have open.
 const ALWAYS: usize = 8;
+/// Files of a sandbox that uses `euston:files`.
+const FILES_MAX: usize = 8_192;
+/// The descriptor, two streams, and a pollable for each.
+const HANDLES_PER_FILE: usize = 5;
+pub(crate) const FILE_HANDLES_MAX: usize = FILES_MAX * HANDLES_PER_FILE;
 /// Files are recounted after `open / PART` calls, each of which may have opened one.
 const PART: usize = 4;
 
@@ -81,16 +86,7 @@ impl OpenFiles {
             self.calls_left -= 1;
             return None;
         }
-        let files = table
-            .iter_mut()
-            .filter_map(|entry| entry.downcast_ref::<Descriptor>());
-        let (open, highest) = files.fold((0, 0), |(open, highest), descriptor| {
-            let number = match descriptor {
-                Descriptor::File(file) => file.file.as_raw_fd(),
-                Descriptor::Dir(dir) => dir.dir.as_raw_fd(),
-            };
-            (open + 1, number.max(highest))
-        });
+        let (open, highest) = scan(table);
         self.calls_left = open / PART;
         let why = self.count(open).or_else(|| {
             let reserved = descriptors::admit(&highest, Class::Application).err()?;
@@ -99,6 +95,38 @@ impl OpenFiles {
         *table = ResourceTable::new();
         self.count(0);
         Some(why)
+    }
+
+    /// A second count for the same container.
+    pub(crate) fn another(&self) -> Self {
+        Self::new(self.accounts.clone())
+    }
+
+    /// The handles that the counted files may need.
+    pub(crate) fn handles(&self) -> usize {
+        self.held * HANDLES_PER_FILE
+    }
+
+    /// Counts a file before it is opened, so that [`Self::look`] does not end the sandbox for it.
+    pub(crate) fn reserve_next(&mut self, table: &mut ResourceTable) -> Result<(), String> {
+        self.reserve(scan(table).0, 1)?;
+        // The call that opens the file would release it again.
+        self.calls_left = self.calls_left.max(1);
+        Ok(())
+    }
+
+    /// Sets the count to `open`, and adds `more` unless it returns the reason against that.
+    pub(crate) fn reserve(&mut self, open: usize, more: usize) -> Result<(), String> {
+        let refused = match open + more > FILES_MAX {
+            true => Some(format!(
+                "too many open files: a process can have {FILES_MAX}"
+            )),
+            false => self.count(open + more),
+        };
+        refused.map_or(Ok(()), |reason| {
+            self.count(open);
+            Err(reason)
+        })
     }
 
     /// Updates the count. Returns the reason if it has grown beyond the tenant's share.
@@ -122,6 +150,20 @@ impl OpenFiles {
     }
 }
 
+/// The number of open files, and their highest descriptor.
+fn scan(table: &mut ResourceTable) -> (usize, RawFd) {
+    let files = table
+        .iter_mut()
+        .filter_map(|entry| entry.downcast_ref::<Descriptor>());
+    files.fold((0, 0), |(open, highest), descriptor| {
+        let number = match descriptor {
+            Descriptor::File(file) => file.file.as_raw_fd(),
+            Descriptor::Dir(dir) => dir.dir.as_raw_fd(),
+        };
+        (open + 1, number.max(highest))
+    })
+}
+
 impl Drop for OpenFiles {
     fn drop(&mut self) {
         self.count(0);
@@ -131,6 +173,18 @@ impl Drop for OpenFiles {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refused_reservation_holds_nothing() {
+        let node = Arc::new(NodeFiles::new(160));
+        let tenant = Tenant::application("a", "web");
+        let mut sandbox = OpenFiles::new(FileAccounts::new(node.clone(), tenant));
+        assert_eq!(
+            (0..160).find(|open| sandbox.reserve(*open, 1).is_err()),
+            Some(120)
+        );
+        assert_eq!(node.open.lock().free(), 40);
+    }
 
     #[test]
     fn a_namespace_leaves_files_for_others_however_many_sandboxes_it_has() {

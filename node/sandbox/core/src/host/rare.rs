@@ -1,4 +1,4 @@
-//! The interfaces that few guests use, or whose calls wait for a network.
+//! The interfaces that few guests use, or whose calls wait for a network or a disk.
 //!
 //! Linking a host function instantiates several kilobytes of wasmtime's generic code, which is most of this crate's compile
 //! time. An `#[inline]` function is compiled in the crate that uses it. Every `link` function below has that attribute, so
@@ -6,7 +6,7 @@
 
 use wasmtime::component::Linker;
 
-use super::{databases, llm, process, secrets, spin1, tls, wasi_2023};
+use super::{databases, llm, process, secrets, spin1, tls, unix_calls, wasi_2023};
 use crate::state::Guest;
 
 /// Links those interfaces.
@@ -20,6 +20,7 @@ impl RareBindings {
         Self(|linker| {
             tls::link(linker)?;
             process::tls::link(linker)?;
+            unix_calls::link(linker)?;
             secrets::link(linker)?;
             llm::link(linker)?;
             databases::postgres::link(linker)?;

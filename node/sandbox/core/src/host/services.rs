@@ -6,6 +6,7 @@ use super::keyvalue::KeyValue;
 use super::llm::Llm;
 use super::messaging::Messaging;
 use super::sockets::Sockets;
+use super::unix::locks::ImageLocks;
 use crate::spec::{ContainerSpec, OutboundHttp, Output, Settings};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,6 +57,9 @@ pub(crate) struct HostServices {
     pub(crate) llm: Option<Arc<dyn Llm>>,
     pub(crate) messaging: Option<Arc<dyn Messaging>>,
     pub(crate) tls: Option<Arc<rustls::ClientConfig>>,
+    /// The IDs of the user and the group.
+    pub(crate) user: (u32, u32),
+    pub(crate) image_locks: Arc<ImageLocks>,
     /// Whether the log has reported a call of an unsupported interface.
     pub(crate) reported_unsupported: Arc<AtomicBool>,
 }
@@ -75,6 +79,12 @@ impl HostServices {
             llm: extensions.llm,
             messaging: extensions.messaging,
             tls: extensions.tls,
+            user: spec
+                .mounts
+                .iter()
+                .find_map(|mount| mount.host.owner)
+                .unwrap_or_default(),
+            image_locks: Arc::default(),
             reported_unsupported: Arc::default(),
         }
     }

@@ -75,6 +75,24 @@ fn new_bytes(size: u64, allocated: u64, offset: u64, bytes: u64) -> u64 {
     }
 }
 
+/// How much a directory may hold, and how much of that is left.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Room {
+    /// The size of its volume.
+    pub limit: Growth,
+    /// What can still be written.
+    pub free: Growth,
+}
+
+impl Room {
+    /// Only the file system limits it.
+    pub const UNLIMITED: Self = Self {
+        limit: Growth::new(u64::MAX, u64::MAX),
+        free: Growth::new(u64::MAX, u64::MAX),
+    };
+}
+
 /// The space of a directory. A reservation is dropped once its operation has ended.
 pub trait Space: Send + Sync {
     /// Decides at once, on a usage that may still include deleted files.
@@ -88,6 +106,11 @@ pub trait Space: Send + Sync {
 
     /// Identifies a volume with a size limit. Files cannot be renamed or linked into or out of it.
     fn boundary(&self) -> Option<usize>;
+
+    /// An estimate, which may still count deleted files. Any thread can poll the result.
+    fn room(&self) -> BoxFuture<'_, Room> {
+        Box::pin(std::future::ready(Room::UNLIMITED))
+    }
 }
 
 impl dyn Space {

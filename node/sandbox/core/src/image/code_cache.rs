@@ -379,11 +379,8 @@ fn load_or_create_key(path: &Path) -> io::Result<[u8; KEY_BYTES]> {
         Err(error) => return Err(error),
     }
     rand::rng().fill_bytes(&mut key);
-    let dir = path.parent().unwrap_or(Path::new("."));
-    // A temporary file is readable by this user alone, and stays so under its final name.
-    let mut tmp = tempfile::NamedTempFile::new_in(dir)?;
-    tmp.as_file_mut().write_all(&key)?;
-    tmp.as_file().sync_all()?;
-    tmp.persist(path).map_err(|error| error.error)?;
+    // Several processes may share the cache.
+    let temporary = path.with_file_name(format!(".tmp{}", rand::random::<u64>()));
+    euston_platform::replace::replace_file(path, &temporary, 0o600, |file| file.write_all(&key))?;
     Ok(key)
 }

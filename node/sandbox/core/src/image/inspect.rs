@@ -56,9 +56,10 @@ impl ImageInfo {
 
     /// Whether a guest made from it can open files. Most servers cannot: they import no call for that.
     pub fn opens_files(&self) -> bool {
-        let opens = |import: &String| match self.kind {
-            ImageKind::Component => import.starts_with("wasi:filesystem/"),
-            ImageKind::Module => import.contains(".path_") || import.ends_with(".fd_readdir"),
+        let opens = |import: &String| {
+            import.starts_with("wasi:filesystem/")
+                || import.contains(".path_")
+                || import.ends_with(".fd_readdir")
         };
         self.imports.iter().any(opens)
     }

@@ -37,7 +37,7 @@ struct Open {
 impl Descriptors {
     pub(crate) fn new(spaces: &Spaces) -> Self {
         let mut all = Self::default();
-        for (fd, (_, target)) in (FIRST_MOUNT..).zip(&*spaces.mounts) {
+        for (fd, (_, target, _)) in (FIRST_MOUNT..).zip(&*spaces.mounts) {
             all.set(fd, target.clone(), false);
         }
         all
@@ -45,10 +45,7 @@ impl Descriptors {
 
     fn get(&self, fd: i32) -> Option<Target> {
         let open = self.0.get(&fd)?;
-        Some(Target {
-            file: open.file.upgrade()?,
-            space: open.space.clone(),
-        })
+        Some(Target::new(open.file.upgrade()?, open.space.clone()))
     }
 
     fn appends(&self, fd: i32) -> bool {
@@ -57,7 +54,7 @@ impl Descriptors {
 
     fn set(&mut self, fd: i32, target: Option<Target>, appends: bool) {
         match target {
-            Some(Target { file, space }) => {
+            Some(Target { file, space, .. }) => {
                 let file = Arc::downgrade(&file);
                 self.0.insert(
                     fd,
@@ -94,7 +91,7 @@ async fn reserve_write(
     (buffers, count): (i32, i32),
     offset: Option<u64>,
 ) -> io::Result<Option<(Reservation, Option<crate::limits::Reservation>)>> {
-    let Some(Target { file, space }) = guest.descriptors.get(fd) else {
+    let Some(Target { file, space, .. }) = guest.descriptors.get(fd) else {
         return Ok(None);
     };
     let count = count.cast_unsigned();
@@ -210,7 +207,9 @@ pub(crate) fn link(linker: &mut Linker<ModuleGuest>) -> wasmtime::Result<()> {
     guard!(
         path_create_directory,
         |guest, memory, dir: i32, new: i32, new_len: i32| {
-            reserve_entry(guest.descriptors.get(dir), &path(memory, new, new_len)).await
+            let path = path(memory, new, new_len);
+            guest.unguarded.note(&path);
+            reserve_entry(guest.descriptors.get(dir), &path).await
         }
     );
     guard!(path_symlink, |guest,

@@ -1,7 +1,7 @@
 //! WASI 0.2.
 
-use super::{Handle, Target, check_move, check_size, reserve_entry};
-use crate::host::arguments;
+use super::{Handle, Target, check_move, check_size, entries, reserve_entry};
+use crate::host::{arguments, file_reads};
 use crate::limits::MemoryAccounts;
 use crate::state::Guest;
 use crate::{LogLevel, Output};
@@ -10,7 +10,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::io;
 use std::sync::Arc;
-use wasmtime::component::{LinkerInstance, Resource};
+use wasmtime::component::{LinkerInstance, Resource, ResourceType};
+use wasmtime_wasi::filesystem::Descriptor;
 use wasmtime_wasi::p2::bindings::filesystem::types::{
     DescriptorFlags, ErrorCode, HostDescriptor, OpenFlags, PathFlags,
 };
@@ -47,13 +48,21 @@ pub(crate) fn link(types: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()
                         path: String,
                         open: OpenFlags,
                         flags: DescriptorFlags| {
-        open_at(guest, dir, lookup, path, open, flags)
+        entries::open_at(guest, dir, lookup, path, open, flags)
+    });
+    define!("create-directory-at", |guest, dir: Handle, path: String| {
+        entries::create_directory_at(guest, dir, path)
+    });
+    define!("remove-directory-at", |guest, dir: Handle, path: String| {
+        entries::remove_directory_at(guest, dir, path)
+    });
+    define!("metadata-hash", |guest, file: Handle| {
+        entries::metadata_hash(guest, file, None)
     });
     define!(
-        "create-directory-at",
-        |guest, dir: Handle, path: String| async {
-            let _reserved = reserve_entry(guest.target(&dir), &path).await?;
-            guest.file_view().create_directory_at(dir, path).await
+        "metadata-hash-at",
+        |guest, dir: Handle, lookup: PathFlags, path: String| {
+            entries::metadata_hash(guest, dir, Some((lookup, path)))
         }
     );
     define!("symlink-at", |guest,
@@ -104,6 +113,17 @@ pub(crate) fn link(types: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()
         target.write(Some(offset), bytes.into()).await?;
         Ok(length)
     });
+    types.resource(
+        "descriptor",
+        ResourceType::host::<Descriptor>(),
+        |mut store, handle| entries::close(store.data_mut(), Handle::new_own(handle)),
+    )?;
+    types.func_wrap(
+        "[method]descriptor.read-via-stream",
+        |mut store, (file, offset): (Handle, u64)| {
+            lower(file_reads::stream(store.data_mut(), &file, offset))
+        },
+    )?;
     types.func_wrap(
         "[method]descriptor.write-via-stream",
         |mut store, (file, offset): (Handle, u64)| {
@@ -114,25 +134,6 @@ pub(crate) fn link(types: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()
         "[method]descriptor.append-via-stream",
         |mut store, (file,): (Handle,)| lower(stream(store.data_mut(), file, None)),
     )
-}
-
-pub(crate) async fn open_at(
-    guest: &mut Guest,
-    dir: Handle,
-    lookup: PathFlags,
-    path: String,
-    open: OpenFlags,
-    flags: DescriptorFlags,
-) -> FsResult<Handle> {
-    let target = guest.target(&dir);
-    let created_in = target.clone().filter(|_| open.contains(OpenFlags::CREATE));
-    let _reserved = reserve_entry(created_in, &path).await?;
-    let handle = guest
-        .file_view()
-        .open_at(dir, lookup, path, open, flags)
-        .await?;
-    guest.note_opened(target, &handle);
-    Ok(handle)
 }
 
 fn stream(

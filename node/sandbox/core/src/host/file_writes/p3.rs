@@ -71,16 +71,18 @@ pub(crate) fn link(types: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()
                         open: OpenFlags,
                         flags: DescriptorFlags| async {
         let target = target(store, &dir);
+        let base = store.with(|mut store| store.data_mut().open(&dir))?;
         let created_in = target.clone().filter(|_| open.contains(OpenFlags::CREATE));
         let _reserved = reserve_entry(created_in, &path).await?;
         let handle = WasiFilesystem::open_at(store, dir, lookup, path, open, flags).await?;
-        store.with(|mut store| store.data_mut().note_opened(target, &handle));
+        store.with(|mut store| store.data_mut().note_opened(target, base.sharing, &handle));
         Ok(handle)
     });
     define!(
         "create-directory-at",
         |store, dir: Handle, path: String| async {
             let _reserved = reserve_entry(target(store, &dir), &path).await?;
+            store.with(|mut store| store.data_mut().unguarded.note(&path));
             WasiFilesystem::create_directory_at(store, dir, path).await
         }
     );

@@ -86,7 +86,7 @@ impl<'a> SocketsView<'a> {
     }
 
     /// Sets the number of open sockets, and adjusts the handle limit.
-    fn count(&mut self, open: usize) {
+    pub(crate) fn count(&mut self, open: usize) {
         self.sockets.open = open;
         let more = open.saturating_mul(HANDLES_PER_SOCKET);
         self.table.set_max_capacity(self.handles_max + more);

@@ -5,7 +5,7 @@
 
 mod http;
 
-use super::file_writes::p2::{lower, open_at};
+use super::file_writes::{open_at, p2::lower};
 use super::wasi::HasTable;
 use crate::state::Guest;
 use euston_interfaces::WASI_P2_CANDIDATES;
