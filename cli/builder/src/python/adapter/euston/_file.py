@@ -5,18 +5,19 @@ The classes derive from those of `sqlite3`, so that `isinstance` and factories w
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import importlib
 import math
 import re
 import sqlite3
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NoReturn
 
 from . import db
 from ._backend import Rows, Session, Value
 from ._columns import declared_types
-from ._sql import analyze
+from ._sql import Statement, analyze
 
 # The node manages the log. Like SQLite, these report the mode that stays in effect.
 LOG_PRAGMA = re.compile(r"\s*PRAGMA\s+(?:main\.)?(journal_mode|wal_autocheckpoint|wal_checkpoint)\b", re.IGNORECASE)
@@ -57,6 +58,7 @@ class Cursor(db.Cursor, sqlite3.Cursor):  # type: ignore[misc]
     # These hide the read-only attributes of the base class.
     connection = description = rowcount = lastrowid = None  # type: ignore[assignment]
     _is_closed = False
+    _base_columns: tuple[str, ...] = ()
 
     def __new__(cls, connection: Connection, *_args: object) -> Cursor:
         """The __init__ of a factory may bypass this class's."""
@@ -78,11 +80,22 @@ class Cursor(db.Cursor, sqlite3.Cursor):  # type: ignore[misc]
 
     def _execute(self, sql: str, parameters: db.Parameters) -> int:
         self._check()
-        count = super()._execute(sql, parameters)
-        # A factory may call `sqlite3.Row`, which takes the names from the base class.
-        if self.description and self.row_factory not in (None, sqlite3.Row):
-            sqlite3.Cursor.execute(self, db.describing_query(column[0] for column in self.description))
-        return count
+        return super()._execute(sql, parameters)
+
+    def executemany(self, sql: str, parameters: Iterable[db.Parameters]) -> Cursor:  # type: ignore[override]
+        before = self.lastrowid
+        try:
+            super().executemany(sql, parameters)
+        finally:
+            self.lastrowid = before
+        return self
+
+    def _for_factory(self) -> Cursor:
+        """A factory may call `sqlite3.Row`, which takes the names from the base class."""
+        if self._base_columns != self._columns:
+            sqlite3.Cursor.execute(self, db.describing_query(self._columns))
+            self._base_columns = self._columns
+        return self
 
 
 class Connection(db.Connection, sqlite3.Connection):  # type: ignore[misc]
@@ -187,9 +200,11 @@ class Connection(db.Connection, sqlite3.Connection):  # type: ignore[misc]
             raise
         return session
 
-    def _prepare(self, is_write: bool) -> None:
+    def _prepare(self, statement: Statement) -> None:
         if self._autocommit == LEGACY_TRANSACTION_CONTROL:
-            super()._prepare(is_write)
+            # `sqlite3` recognizes a write by its first word, so a program need not commit this one.
+            if not statement.starts_with_cte:
+                super()._prepare(statement)
         # Not before its first statement, because the node ends an idle transaction.
         elif not (self._autocommit or self.in_transaction):
             self._run("BEGIN")
@@ -197,14 +212,16 @@ class Connection(db.Connection, sqlite3.Connection):  # type: ignore[misc]
     def _prepare_script(self) -> None:
         if self._autocommit == LEGACY_TRANSACTION_CONTROL:
             self.commit()
-        self._prepare(False)
+        self._prepare(analyze(""))
 
     def _run(self, sql: str, values: Sequence[Value] = ()) -> Rows:
         statement = analyze(sql)
         if called := statement.calls & self._callbacks:
             unsupported(f"the Python function {min(called)}")()
         if self._trace:
-            self._trace(sql)
+            # `sqlite3` ignores the exceptions of this callback too.
+            with contextlib.suppress(Exception):
+                self._trace(sql)
         if statement.verb in ("CREATE", "ALTER", "DROP"):
             known_types.clear()
         elif found := LOG_PRAGMA.match(sql):

@@ -28,6 +28,7 @@ class Statement(NamedTuple):
     savepoint: str | None
     # The functions and collations that it may use, in upper case.
     calls: frozenset[str]
+    starts_with_cte: bool
 
 
 def quote(name: str) -> str:
@@ -65,7 +66,7 @@ def analyze(sql: str) -> Statement:
                 break
     has_savepoint = verb in ("SAVEPOINT", "RELEASE") or (verb == "ROLLBACK" and "TO" in words)
     names = tuple(dict.fromkeys(token[0] for token in tokens if token["parameter"]))
-    return Statement(verb, names, words[-1].strip("'\"`[]") if has_savepoint else None, calls_in(words))
+    return Statement(verb, names, words[-1].strip("'\"`[]") if has_savepoint else None, calls_in(words), words[:1] == ["WITH"])
 
 
 def calls_in(words: list[str]) -> frozenset[str]:

@@ -140,8 +140,8 @@ class Connection:
         self._session = self._session or current().session(self._database)
         return self._session
 
-    def _prepare(self, is_write: bool) -> None:
-        if is_write and self.isolation_level is not None and not self.in_transaction:
+    def _prepare(self, statement: Statement) -> None:
+        if statement.verb in WRITES and self.isolation_level is not None and not self.in_transaction:
             self._run(f"BEGIN {self.isolation_level}")
 
     def _prepare_script(self) -> None:
@@ -152,23 +152,21 @@ class Connection:
         session, statement = self._open(), analyze(sql)
         try:
             rows = session.execute(sql, values)
-        except IntegrityError:
-            # ON CONFLICT ROLLBACK ends the transaction, and only then can another begin.
-            if self._levels:
-                with contextlib.suppress(OperationalError):
-                    session.execute("BEGIN", ())
-                    session.execute("ROLLBACK", ())
-                    self._set_levels([])
-            raise
-        except OperationalError as error:
+        except (IntegrityError, OperationalError) as error:
             if self._levels and statement.verb == "ROLLBACK" and statement.savepoint is None:
                 # Closing the session ends the transaction, if the error has not.
                 self._session, self._levels = None, []
                 session.close()
                 return [], []
-            # SQLite ends a transaction by itself after some errors.
-            if "no transaction is active" in str(error):
-                self._set_levels([])
+            # Repeating a failed commit must not succeed if the node has lost the transaction.
+            if statement.verb in ("COMMIT", "END") and "no transaction is active" not in str(error):
+                raise
+            # ON CONFLICT ROLLBACK, a trigger or a full database may have ended the transaction. Only then can another begin.
+            if self.in_transaction:
+                with contextlib.suppress(OperationalError):
+                    session.execute("BEGIN", ())
+                    session.execute("ROLLBACK", ())
+                    self._set_levels([])
             raise
         self._set_levels(levels_after(self._levels, statement))
         return rows
@@ -204,6 +202,7 @@ class Cursor:
         self.rowcount = -1
         self.lastrowid: int | None = None
         self.arraysize = 1
+        self._columns: tuple[str, ...] = ()
         self._rows: Iterator[Any] = iter(())
 
     def execute(self, sql: str, parameters: Parameters = ()) -> Cursor:
@@ -211,6 +210,7 @@ class Cursor:
         return self
 
     def executemany(self, sql: str, parameters: Iterable[Parameters]) -> Cursor:
+        self.description, self._rows = None, iter(())
         self.rowcount = sum(max(self._execute(sql, one), 0) for one in parameters)
         return self
 
@@ -226,32 +226,38 @@ class Cursor:
         statement = analyze(sql)
         values = bind(statement, parameters)
         self.description, self.rowcount, self._rows = None, -1, iter(())
-        is_write = statement.verb in WRITES
-        connection._prepare(is_write)
+        connection._prepare(statement)
         columns, rows = connection._run(sql, values)
-        if is_write:
+        if statement.verb in WRITES:
             self.rowcount, self.lastrowid = connection._open().counters()
         self.description = tuple((name, None, None, None, None, None, None) for name in columns) or None
-        self._rows = iter(rows)
-        if rows and self.row_factory:
-            cursor = describing_cursor(tuple(columns)) if self.row_factory is Row else self
-            self._rows = map(functools.partial(self.row_factory, cursor), rows)
+        self._columns, self._rows = tuple(columns), iter(rows)
         return self.rowcount
 
+    def _remaining(self) -> Iterator[Any]:
+        """The row factory may change between two fetches."""
+        if not (self.row_factory and self.description):
+            return self._rows
+        cursor = describing_cursor(self._columns) if self.row_factory is Row else self._for_factory()
+        return map(functools.partial(self.row_factory, cursor), self._rows)
+
+    def _for_factory(self) -> Cursor:
+        return self
+
     def fetchone(self) -> Any:
-        return next(self._rows, None)
+        return next(self._remaining(), None)
 
     def fetchmany(self, size: int | None = None) -> list[Any]:
-        return list(itertools.islice(self._rows, self.arraysize if size is None else size))
+        return list(itertools.islice(self._remaining(), self.arraysize if size is None else size))
 
     def fetchall(self) -> list[Any]:
-        return list(self._rows)
+        return list(self._remaining())
 
     def __iter__(self) -> Cursor:
         return self
 
     def __next__(self) -> Any:
-        return next(self._rows)
+        return next(self._remaining())
 
     def close(self) -> None:
         self._rows = iter(())
@@ -280,7 +286,7 @@ def bind(statement: Statement, parameters: Parameters) -> list[Value]:
             parameters = [parameters[name[1:]] for name in statement.names]
         except KeyError as error:
             raise ProgrammingError(f"the parameter {error} has no value") from None
-    return [adapt(value) for value in parameters]
+    return [adapt(value) for value in itertools.islice(parameters, len(parameters) if hasattr(parameters, "__len__") else None)]
 
 
 def adapt(value: Any) -> Value:

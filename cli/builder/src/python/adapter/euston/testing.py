@@ -14,6 +14,7 @@ from typing import Any
 
 from ._backend import EustonError, Rows, Value, use
 from ._outbox import Outbox
+from ._sql import analyze
 
 
 def reset(migrations: str | os.PathLike[str] | None = "migrations") -> Local:
@@ -55,7 +56,9 @@ class LocalSession:
 
     def execute(self, sql: str, parameters: Sequence[Value]) -> Rows:
         self._outbox.prepare(self.connection, sql)
-        cursor = self.connection.execute(sql, parameters)
+        # Since Python 3.14, named parameters need a mapping.
+        names = [name[1:] for name in analyze(sql).names]
+        cursor = self.connection.execute(sql, dict(zip(names, parameters)) if names and len(names) == len(parameters) else parameters)
         rows = cursor.fetchall()
         self._outbox.collect(self.connection)
         return [column[0] for column in cursor.description or ()], rows

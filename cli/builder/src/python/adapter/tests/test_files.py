@@ -73,3 +73,63 @@ def test_what_the_node_cannot_do_fails_by_name():
         ours.backup(theirs)
     with pytest.raises(sqlite3.OperationalError, match="readonly"):
         _file.connect("default", True, "app.db").execute("DELETE FROM a")
+
+
+def test_a_write_that_starts_with_a_cte_needs_no_commit():
+    for connection in both():
+        connection.execute("WITH x AS (SELECT 'kept') INSERT INTO t (name) SELECT * FROM x")
+        connection.rollback()
+        assert connection.execute("SELECT name FROM t").fetchall() == [("kept",)]
+
+
+def test_a_transaction_follows_one_that_a_trigger_has_ended(monkeypatch):
+    def like_the_node(*args, execute=testing.LocalSession.execute):
+        try:
+            return execute(*args)
+        except sqlite3.IntegrityError as error:
+            raise sqlite3.OperationalError(str(error)) from None
+
+    monkeypatch.setattr(testing.LocalSession, "execute", like_the_node)
+    for connection in both():
+        connection.execute("CREATE TRIGGER guard BEFORE DELETE ON a BEGIN SELECT RAISE(ROLLBACK, 'refused'); END")
+        with pytest.raises(sqlite3.DatabaseError, match="refused"):
+            connection.execute("DELETE FROM a")
+        connection.execute("INSERT INTO t (name) VALUES ('undone')")
+        connection.rollback()
+        assert connection.execute("SELECT * FROM t").fetchall() == []
+
+
+def test_a_row_factory_applies_when_a_row_is_fetched():
+    for connection in both():
+        cursor = connection.execute("SELECT id FROM a")
+        assert cursor.fetchone() == (1,)
+        cursor.row_factory = lambda *args: dict(sqlite3.Row(*args))
+        assert cursor.fetchone() == {"id": 2}
+        cursor.row_factory = None
+        assert cursor.fetchall() == [(3,)]
+
+
+def test_executemany_discards_earlier_rows_and_keeps_lastrowid():
+    for connection in both():
+        insert = "INSERT INTO t (name) VALUES (?)"
+        cursor = connection.execute(insert, "a").executemany(insert, "bc")
+        assert (cursor.lastrowid, cursor.rowcount) == (1, 2)
+        assert cursor.execute("SELECT * FROM t").executemany(insert, []).fetchall() == []
+
+
+def test_parameters_end_at_their_length():
+    class Longer:
+        def __len__(self):
+            return 1
+
+        def __getitem__(self, index):
+            return "ab"[index]
+
+    for connection in both():
+        assert connection.execute("SELECT ?", Longer()).fetchall() == [("a",)]
+
+
+def test_a_failing_trace_callback_does_not_stop_its_statement():
+    for connection in both():
+        connection.set_trace_callback(int)
+        assert connection.execute("DELETE FROM a").rowcount == 3
