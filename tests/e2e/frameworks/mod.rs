@@ -6,6 +6,7 @@ mod node;
 mod python;
 mod server_code;
 mod settings;
+mod system;
 mod tokio_service;
 mod typescript;
 

@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::json;
 use test_support::databases::{PASSWORD, Server};
 
+use super::system::{Comparison, add_interpreter};
 use super::{Project, succeed};
 use crate::clients::fetched;
 use crate::cluster::{Cluster, binary};
@@ -35,15 +36,37 @@ fn access(server: &Server) -> String {
 }
 
 fn drive(project: &Project, drivers: &[&str], env: &[(&str, String)]) {
+    drive_after(|_| {}, project, drivers, env);
+}
+
+fn drive_after(
+    first: impl FnOnce(&Cluster),
+    project: &Project,
+    drivers: &[&str],
+    env: &[(&str, String)],
+) {
     let cluster = Cluster::start(&[]);
     let app = project.deploy(&cluster, &[]);
     assert!(!app.stderr.contains("not be evaluated"), "{}", app.stderr);
+    first(&cluster);
     for driver in drivers {
         let mut node = project.command("node");
         node.arg(in_repository("tests/frameworks/node").join(driver));
         node.arg(binary()).arg(&app.url).envs(env.iter().cloned());
         succeed(node.env("KUBECONFIG", cluster.kubeconfig()));
     }
+}
+
+/// Adds the interpreter to a copy of `app`.
+fn prepare_comparison(project: &Project) -> Option<Comparison> {
+    add_interpreter(project, "interpreter.mjs", "scripts");
+    let node = fetched("node/bin/node", "fetch-node.sh")?;
+    Some(Comparison {
+        language: "node",
+        deployment: "process",
+        native: format!("'{}' scripts/interpreter.mjs", node.display()),
+        pod: "node scripts/interpreter.mjs",
+    })
 }
 
 #[test]
@@ -60,7 +83,11 @@ fn a_pod_behaves_like_the_native_process() {
         "rollout.mjs",
     ];
     let env = [("POSTGRES", access(&postgres)), ("REDIS", access(&redis))];
-    drive(&project, &drivers, &env);
+    let Some(comparison) = prepare_comparison(&project) else {
+        return;
+    };
+    let compare = |cluster: &Cluster| comparison.run_quick(&project, cluster);
+    drive_after(compare, &project, &drivers, &env);
 }
 
 /// Deploys one of `servers/`, which all have the same routes.
@@ -102,6 +129,16 @@ fn the_servers_of_hono_fastify_nest_astro_and_sveltekit_run() {
 
 mod nightly {
     use super::*;
+
+    #[test]
+    fn files_and_sockets_behave_as_on_linux() {
+        let Some(project) = copy("app") else { return };
+        if let Some(comparison) = prepare_comparison(&project) {
+            let cluster = Cluster::start(&[]);
+            project.deploy(&cluster, &[]);
+            comparison.run_long(&project, &cluster);
+        }
+    }
 
     #[test]
     fn memory_stays_level() {

@@ -15,6 +15,7 @@ from pathlib import Path
 from allowed import is_allowed
 from execute import EXITED, HUNG, NOT_RUN, Side
 from generate import ABSENT, SUBJECTS, Step, generate
+from pods import copies
 
 SHRINK_SECONDS = 10
 REPORTS_MAX = 12
@@ -90,6 +91,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("language", choices=ABSENT)
     parser.add_argument("--native", type=shlex.split, required=True, help="the interpreter's command, without the directory")
     parser.add_argument("--pod", type=shlex.split, required=True, action="append", help="the same in a pod; repeat it for a second pod")
+    parser.add_argument("--deployment", help="runs the command of --pod in two new pods like this Deployment's, on a new volume")
     parser.add_argument("--volume", default="/data", help="the directory that the pods share")
     parser.add_argument("--host", default="host.euston.internal", help="the pods' name for this machine's loopback address")
     parser.add_argument("--only", nargs="+", choices=SUBJECTS, default=list(SUBJECTS))
@@ -102,6 +104,9 @@ def parse_options() -> argparse.Namespace:
 def main() -> None:
     options = parse_options()
     with ExitStack() as stack:
+        if options.deployment:
+            names = stack.enter_context(copies(options.deployment, options.volume))
+            options.pod = [["kubectl", "exec", "-i", name, "--", *options.pod[0]] for name in names]
         scratch = stack.enter_context(tempfile.TemporaryDirectory())
         refusing = stack.enter_context(socket.socket())
         refusing.bind(("127.0.0.1", 0))

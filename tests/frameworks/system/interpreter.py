@@ -195,11 +195,11 @@ async def flood(slot: str, milliseconds: str) -> None:
 
 
 async def reset(slot: str) -> None:
-    try:
+    # A pod lacks the option, so its peer sees a difference that allowed.py lists.
+    if hasattr(socket, "SO_LINGER"):
         connections[slot].socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-    finally:
-        connections[slot].abort()
-        await asyncio.sleep(0)
+    connections[slot].abort()
+    await asyncio.sleep(0)
 
 
 OPERATIONS: dict[str, Callable[..., object]] = {
@@ -226,7 +226,7 @@ OPERATIONS: dict[str, Callable[..., object]] = {
     "rmdir": os.rmdir,
     "unlink": os.unlink,
     "rename": os.rename,
-    "link": lambda old, new: os.link(old, new, follow_symlinks=False),
+    "link": lambda old, new: os.link(old, new, follow_symlinks=False) if os.link in os.supports_follow_symlinks else os.link(old, new),
     "symlink": lambda target, path: os.symlink(os.getcwd() + target if target[0] == "/" else target, path),
     "readlink": lambda path: os.readlink(path).removeprefix(os.getcwd()),
     "list": lambda path: sorted((entry.name, entry.is_symlink(), entry.is_dir(follow_symlinks=False)) for entry in os.scandir(path)),
