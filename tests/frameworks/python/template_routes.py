@@ -9,6 +9,7 @@ from datetime import datetime
 from zoneinfo import ZoneInfo
 
 import flask
+import portable_files
 from app import app
 
 from euston import db, kv
@@ -26,6 +27,11 @@ def secret():
 @app.get("/random")
 def number():
     return str(FIRST_NUMBER)
+
+
+@app.get("/files")
+def files():
+    return portable_files.run()
 
 
 @app.get("/summer")

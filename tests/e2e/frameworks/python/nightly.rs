@@ -20,6 +20,8 @@ async fn the_python_template_runs_as_a_handler_and_its_top_level_gets_variables(
     succeed(project.command("sh").args(["-c", "\"$PYTEST\" --quiet"]));
     let routes = in_repository("tests/frameworks/python/template_routes.py");
     fs::copy(routes, project.path.join("src/routes.py")).unwrap();
+    let checks = in_repository("tests/frameworks/python/process/project/portable_files.py");
+    fs::copy(checks, project.path.join("src/portable_files.py")).unwrap();
     let source = project.path.join("src/app.py");
     let text = fs::read_to_string(&source).unwrap();
     fs::write(source, text + "import routes\n").unwrap();
@@ -49,6 +51,7 @@ async fn the_python_template_runs_as_a_handler_and_its_top_level_gets_variables(
     let upload = [CHUNKED, "--data-binary", &million];
     app.check(&[
         ("/secret", &[], 200, "hidden"),
+        ("/files", &[], 200, "all passed"),
         ("/summer", &[], 200, "2024-07-01T00:00:00+02:00"),
         ("/digest", &upload, 200, DIGEST),
         ("/call", &["-Gd", &trusted], 200, "over TLS"),

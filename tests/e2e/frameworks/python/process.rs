@@ -40,6 +40,16 @@ fn a_python_pod_behaves_like_the_native_process() {
 
 mod nightly {
     #[test]
+    fn a_sqlite_file_on_a_volume_serves_two_pods_and_survives_a_kill() {
+        super::check(&["sqlite_volume"]);
+    }
+
+    #[test]
+    fn files_locks_and_sockets_behave_as_on_linux() {
+        super::check(&["system"]);
+    }
+
+    #[test]
     fn python_runs_workers_migrations_and_interactive_commands() {
         super::check(&["workers", "administration", "life"]);
     }

@@ -9,6 +9,7 @@ import os
 import signal
 import sqlite3
 import sys
+import sysconfig
 import tempfile
 import time
 import unittest
@@ -93,6 +94,8 @@ name, _, variant = sys.argv[1].partition(":")
 sys.path.append(LIBRARY)
 sys.dont_write_bytecode = False
 os.chdir(tempfile.mkdtemp())
+# `test.support` cannot parse the unbalanced quotes of this build.
+sysconfig.get_config_vars()["CONFIG_ARGS"] = ""
 support: Any = importlib.import_module("test.support")
 # On WASI, the tests would skip everything with sockets or threads. They still skip what needs the internet.
 support.has_socket_support, support.use_resources, support.verbose = True, {}, 0

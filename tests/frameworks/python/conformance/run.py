@@ -19,7 +19,7 @@ ASYNCIO = "base_events events locks queues runners selector_events server sock_l
 SUITES = [
     *"socket ssl threading threading_local queue concurrent_futures.test_thread_pool sqlite3 sqlite3:replicated".split(),
     *(f"asyncio.test_{name}" for name in ASYNCIO.split()),
-    *"select poll selectors signal time os getpass platform hashlib hmac httplib smtplib zoneinfo".split(),
+    *"select poll selectors signal time os getpass platform hashlib hmac httplib smtplib zoneinfo io fileio shutil tarfile tempfile".split(),
 ]
 PROJECT = """edition = 2
 name = "cpython"

@@ -9,13 +9,14 @@ import signal
 import tempfile
 from pathlib import Path
 
-from commands import administration, life, programs
+from commands import administration, life, programs, system
 from concurrency import interleaving, workers
-from harness import Project
+from harness import SYSTEM, Project
 from libraries import libraries
 from responses import asgi, wsgi
+from sqlite_volume import sqlite_volume
 
-CHECKS = {check.__name__: check for check in (wsgi, asgi, interleaving, workers, programs, administration, life, libraries)}
+CHECKS = {check.__name__: check for check in (wsgi, asgi, interleaving, workers, programs, administration, life, libraries, sqlite_volume, system)}
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("euston", type=Path, help="the binary")
@@ -24,6 +25,7 @@ options = parser.parse_args()
 signal.signal(signal.SIGTERM, signal.default_int_handler)
 with tempfile.TemporaryDirectory() as scratch:
     project = Project(options.euston.resolve(), shutil.copytree(Path(__file__).parent / "project", Path(scratch, "project")))
+    shutil.copy(SYSTEM / "interpreter.py", project.path)
     for name in options.checks:
         CHECKS[name](project)
         print(f"{name} passed", flush=True)

@@ -27,8 +27,8 @@ PROGRAMS = [
     "import asyncio as a, threading as t\nasync def f(): l, e = a.get_running_loop(), a.Event(); t.Thread(target=l.call_soon_threadsafe, args=[e.set]).start(); print(await e.wait())\na.run(f())",
     "import threading as t, time; s = []\ndef f():\n with t.RLock(): s.append(1); time.sleep(1); s.append(2)\nw = [t.Thread(target=f) for _ in 'ab']; [x.start() for x in w]; [x.join() for x in w]; print(s)",
     "import datetime as d; print([d.datetime(2024, 1, 2, h).strftime('%l:%M%P ü %k %-l %^b %_d %%l 5% %Q %f') for h in (0, 3, 15)])",
-    "import mmap, fcntl\nfrom ctypes import Structure\nclass A(Structure): pass\nprint(isinstance(1, mmap.mmap))",
-    "import tempfile; from django.core.files import locks; locks.lock(tempfile.TemporaryFile(), locks.LOCK_EX); print('locked')",
+    "import mmap, termios\nfrom ctypes import Structure\nclass A(Structure): pass\nprint(isinstance(1, mmap.mmap))",
+    "import tempfile; from django.core.files import locks; print(locks.lock(tempfile.TemporaryFile(), locks.LOCK_EX))",
     "import concurrent.futures as f, threading; l = threading.local(); p = f.ThreadPoolExecutor(1, '', setattr, (l, 'a', 1)); print(p.submit(lambda: l.a).result(), vars(l))",
     "import asyncio as a\nasync def f(): l = a.get_running_loop(); print(await a.to_thread(lambda: a.run_coroutine_threadsafe(a.sleep(0.1, 3), l).result()))\na.run(f())",
     "import asyncio as a\nasync def f(): a.get_running_loop().run_in_executor(None, print, 'not awaited')\na.run(f())",
@@ -37,6 +37,8 @@ PROGRAMS = [
     "import sys; print('flask' in sys.modules); import flask; print('jinja2' in sys.modules, 'sqlalchemy' in sys.modules)",
     "import importlib.util, os, pkgutil; print(os.path.basename(importlib.util.find_spec('flask').origin), len(pkgutil.get_data('certifi', 'core.py')) > 0)",
     "import logging; print(0 <= logging.makeLogRecord({}).relativeCreated < 9000)",
+    "import socket as s; a, b = s.socketpair(); a.shutdown(1); b.settimeout(9); print(b.recv(1), b.send(b'x'), a.recv(1), s.SHUT_RDWR)",
+    "import socket as s\nfor a in (None, 1, s.AF_INET, 0, 0, s.AI_PASSIVE), ('localhost', 1, 0, 0, 0, s.AI_NUMERICHOST), ('::1', 1, s.AF_INET):\n try: print(s.getaddrinfo(*a)[0][4])\n except s.gaierror: print('none')",
 ]
 # The distance between two large blocks shows what was allocated between them.
 LEAK = """
@@ -75,6 +77,9 @@ def programs(project: Project) -> None:
         expected = output(project.run("env", "TZ=Asia/Tokyo", sys.executable, "zones.py")).splitlines()
         assert_equal(expected, output(project.execute("tools", "python", "zones.py")).splitlines())
 
+        for done in (project.run(sys.executable, "-B", "unix_files.py"), project.execute("tools", "python", "unix_files.py")):
+            assert output(done) == "all passed\n", done.stdout
+
         with tls_servers(project.path.parent) as given:
             expected = output(project.run(sys.executable, "clients.py", "127.0.0.1", stdin=json.dumps(given))).splitlines()
             assert all(line.startswith("fails") == (" raised " in line) for line in expected), expected
@@ -82,11 +87,18 @@ def programs(project: Project) -> None:
             print(done.stderr, file=sys.stderr)
             assert_equal(expected, output(done).splitlines())
 
-        draw = "import random, uuid, tempfile; print(random.random(), uuid.uuid4(), tempfile.mktemp())"
-        assert len({word for _ in range(2) for word in output(project.execute("tools", "python", "-c", draw)).split()}) == 6
+        draw = "import random, sqlite3, uuid, tempfile; print(random.random(), uuid.uuid4(), tempfile.mktemp(), *sqlite3.connect('').execute('SELECT random()'))"
+        assert len({word for _ in range(2) for word in output(project.execute("tools", "python", "-c", draw)).split()}) == 8
         for line, code, part in OWN:
             done = project.execute("tools", *line)
             assert done.returncode == code and part in done.stderr, done
+
+        project.compare_system("tools")
+
+
+def system(project: Project) -> None:
+    with project.deployed("system", "web.py:app"):
+        project.compare_system("system", "--count=100")
 
 
 def converse(project: Project, command: list[str], steps: list[tuple[str, str]]) -> str:

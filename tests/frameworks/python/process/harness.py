@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import json
 import os
+import shlex
 import socket
 import subprocess
 import sys
@@ -18,6 +19,7 @@ PATIENCE = 120
 HOST = "host.euston.internal"
 # The caller kills this process after its timeout, so no cleanup runs. The kernel then ends each child with this prefix.
 WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
+SYSTEM = Path(__file__).resolve().parents[2] / "system"
 Done = subprocess.CompletedProcess[str]
 
 
@@ -80,6 +82,11 @@ class Project:
 
     def execute(self, name: str, *command: str, stdin: str = "") -> Done:
         return self.run("kubectl", "exec", "-i", f"deploy/{name}", "--", *command, stdin=stdin)
+
+    def compare_system(self, name: str, *flags: str) -> None:
+        """Runs random file, lock and socket operations."""
+        commands = "--native", shlex.join([sys.executable, "interpreter.py"]), "--pod", "python interpreter.py"
+        output(self.run(sys.executable, "-B", SYSTEM / "compare.py", "python", "--deployment", name, *commands, *flags))
 
     def stop(self, name: str) -> str:
         """Returns the whole log of a pod that has already written to it."""

@@ -1,15 +1,14 @@
 #!/bin/sh
-# Compiles the adapter's `_extension` module. The result is committed, so that a project in pure Python needs no compiler.
+# Compiles the adapter's modules `_extension` and `_node`. They are committed, so that a project in pure Python needs no compiler.
 #
-#   build.sh            writes it
-#   build.sh --verify   compiles it, and fails unless the committed one has the same bytes
+#   build.sh            writes them
+#   build.sh --verify   compiles them, and fails unless the committed ones have the same bytes
 set -eu
 CDPATH='' cd -- "$(dirname -- "$0")"
 
 # The bytes depend on the compiler, and on its host, which is x86-64 Linux.
 rust=1.95.0
 target=wasm32-wasip2
-committed=../adapter/euston_guest/_extension.cpython-314-wasm32-wasi.so
 out=../../../../../target/python-extension
 
 fail() {
@@ -26,19 +25,28 @@ compile() {
     unset RUSTC_WORKSPACE_WRAPPER
     CARGO_INCREMENTAL=0 CARGO_ENCODED_RUSTFLAGS="--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo" \
         cargo build --quiet --locked --release --target "$target" --target-dir "$out"
-    "$(rustc --print target-libdir)/../bin/rust-lld" -flavor wasm --shared --experimental-pic --unresolved-symbols=import-dynamic \
-        --strip-all -Bsymbolic --no-export-dynamic --export=PyInit__extension \
-        "$out/$target/release/libeuston_python_extension.a" -o "$out/extension.so"
 }
 
-case $* in
-'')
-    compile
-    install -m 644 "$out/extension.so" "$committed"
-    ;;
---verify)
-    compile
-    cmp -s "$out/extension.so" "$committed" || fail "${committed##*/} differs from its source; run $PWD/build.sh"
-    ;;
+# link_module NAME [FLAG]. The linker keeps only what the module uses, so `_extension` does not import euston:files.
+link_module() {
+    name=$1
+    shift
+    "$(rustc --print target-libdir)/../bin/rust-lld" -flavor wasm --shared --experimental-pic --unresolved-symbols=import-dynamic \
+        --strip-all -Bsymbolic --no-export-dynamic --export="PyInit_$name" "$@" \
+        "$out/$target/release/libeuston_python_extension.a" -o "$out/$name.so"
+    committed=../adapter/euston_guest/$name.cpython-314-wasm32-wasi.so
+    if [ "$action" = --verify ]; then
+        cmp -s "$out/$name.so" "$committed" || fail "${committed##*/} differs from its source; run $PWD/build.sh"
+    else
+        install -m 644 "$out/$name.so" "$committed"
+    fi
+}
+
+action=$*
+case $action in
+'' | --verify) ;;
 *) fail "usage: build.sh [--verify]" ;;
 esac
+compile
+link_module _extension --export=cabi_import_realloc
+link_module _node

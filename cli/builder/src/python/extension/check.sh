@@ -1,5 +1,5 @@
 #!/bin/sh
-# Compares the committed module with its source, and runs clippy.
+# Compares the committed modules with their source, and runs clippy.
 set -eu
 CDPATH='' cd -- "$(dirname -- "$0")"
 ./build.sh --verify

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from . import overlay, wasm
 from .native.wheels import SUFFIX
 from .system import ADAPTER, BuildError, attempt, cache, failure, publish, temporary_directory
 from .toolchain import COMPONENTIZE_PY, Toolchain
@@ -15,10 +16,17 @@ from .toolchain import COMPONENTIZE_PY, Toolchain
 WORLD = "spin:up/http-trigger@4.1.0"
 
 
-def copy_library(target: Path) -> None:
+def copy_library(target: Path, is_process: bool = False) -> None:
     """Writes the adapter's packages that run in the guest."""
     for name in ("euston", "euston_guest"):
         shutil.copytree(ADAPTER / name, target / name, ignore=shutil.ignore_patterns("__pycache__"))
+    for name, interface in (("_extension", b"wasi:filesystem/types@0.2.0"), ("_node", b"euston:files/unix@0.1.0")):
+        path = target / "euston_guest" / f"{name}{SUFFIX}"
+        module = path.read_bytes()
+        path.unlink()
+        # componentize-py links each extension that it finds, and a handler must not import euston:files.
+        if is_process or name != "_node":
+            path.write_bytes(wasm.declare_imports(module, interface))
 
 
 def handler_world(task: dict[str, Any]) -> list[str | Path]:
@@ -60,6 +68,8 @@ def componentize(toolchain: Toolchain, mounts: tuple[Path, Path, Path], task: di
         raise BuildError(report["error"])
     if not report or (report.get("done") and result.returncode != 0):
         raise failure("componentize-py failed", result)
+    if report.get("done"):
+        output.write_bytes(overlay.apply(output.read_bytes(), report["overrides"]))
     return report
 
 

@@ -62,7 +62,7 @@ def snapshot(toolchain: Toolchain, packages: list[Path]) -> Path:
     def fill(target: Path) -> None:
         say("Importing the packages")
         adapter = target / "shared" / "2"
-        copy_library(adapter)
+        copy_library(adapter, is_process=True)
         with temporary_directory() as work:
             empty, merged = Path(work, "empty"), Path(work, "packages")
             empty.mkdir()

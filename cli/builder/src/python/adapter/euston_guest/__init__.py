@@ -11,6 +11,7 @@ if sys.platform == "wasi":
     sys.dont_write_bytecode = True
     # Before the standard library looks for them.
     if IS_PROCESS:
+        importlib.import_module(".process.unix", __name__).install()
         sys.modules["_ssl"] = importlib.import_module(".process.tls", __name__)
     else:
         sys.modules["ssl"] = importlib.import_module(".ssl", __name__)

@@ -24,6 +24,7 @@ from typing import Any
 
 from . import phase, survey, warmup
 from .application import Application, EntryError
+from .extension import extension
 from .inputs import Inputs
 from .inputs.randomness import DRAWS
 from .rewind import Checkpoint, forget
@@ -75,7 +76,7 @@ def take() -> Snapshot:
         report = precompile(task["library"]) if task.get("precompile") else load(task, snapshot)
     if "error" in report and output:
         report["error"] += f"\nIts output was:\n{''.join(output)[-OUTPUT_CHARACTERS_MAX:].rstrip()}"
-    (EXCHANGE / "report.json").write_text(json.dumps({"warnings": phase.warnings, **report}))
+    (EXCHANGE / "report.json").write_text(json.dumps({"warnings": phase.warnings, "overrides": extension().overrides(), **report}))
     if not report.get("done"):
         os._exit(1)
     gc.collect()

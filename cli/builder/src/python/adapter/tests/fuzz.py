@@ -1,12 +1,15 @@
 """A fuzz target for the adapter's parsers. With the package atheris, in the adapter's directory: python -m tests.fuzz -max_total_time=60"""
 
 import contextlib
+import io
 import sqlite3
+import struct
 import sys
 
 from euston import _columns, _sql
 from euston_build import dockerignore
 from euston_build.system import BuildError
+from euston_guest import wal
 from euston_guest.process import certificates, ciphers, command_line, headers
 
 
@@ -18,6 +21,12 @@ def check(data: bytes) -> None:
         assert set(ciphers.select(text)) <= ciphers.SUITES.keys()
     with contextlib.suppress(BuildError):
         dockerignore.parse(text)
+    # A fuzzer would not find the header's checksum.
+    header = data[:24].ljust(24)
+    log = header + struct.pack(">II", *wal.checksum("<", header, [0, 0])) + data[24:]
+    with contextlib.suppress(wal.LogError):
+        commits = wal.read_commits(io.BytesIO(log))
+        assert all(offset + commits.page_bytes <= len(log) for offset in commits.offsets.values())
     for program in ("python", "gunicorn"):
         with contextlib.suppress(command_line.UsageError):
             command_line.parse([program, *text.split(" ")])
@@ -33,7 +42,7 @@ def check(data: bytes) -> None:
 if __name__ == "__main__":
     import atheris
 
-    for module in (_columns, _sql, certificates, ciphers, command_line, dockerignore, headers):
+    for module in (_columns, _sql, certificates, ciphers, command_line, dockerignore, headers, wal):
         for function in vars(module).values():
             if hasattr(function := getattr(function, "__wrapped__", function), "__code__"):
                 atheris.instrument_func(function)

@@ -14,16 +14,39 @@ unsafe extern "C" {
     pub fn PyArg_ParseTuple(arguments: Object, format: *const c_char, ...) -> c_int;
     pub fn PyBool_FromLong(value: c_long) -> Object;
     pub fn PyErr_NoMemory() -> Object;
+    pub fn Py_BuildValue(format: *const c_char, ...) -> Object;
+    pub fn Py_IncRef(object: Object);
     pub fn PyLong_FromSize_t(value: usize) -> Object;
     pub fn PyModuleDef_Init(module: *mut Module) -> Object;
     fn PyBytes_AsString(bytes: Object) -> *mut u8;
     fn PyBytes_FromStringAndSize(content: *const u8, length: usize) -> Object;
     fn PyErr_Format(kind: Object, format: *const c_char, ...) -> Object;
+    fn PyErr_SetFromErrno(kind: Object) -> Object;
+    fn PyErr_WriteUnraisable(source: Object);
+    fn PyGILState_Ensure() -> c_int;
+    fn PyGILState_Release(state: c_int);
+    fn PyLong_AsLong(number: Object) -> c_long;
+    fn PyObject_CallFunction(function: Object, format: *const c_char, ...) -> Object;
+    fn PyErr_GetRaisedException() -> Object;
+    fn PyErr_SetRaisedException(error: Object);
     fn Py_DecRef(object: Object);
     fn aligned_alloc(alignment: usize, size: usize) -> *mut u8;
     fn free(block: *mut u8);
+    static PyExc_OSError: Object;
     static PyExc_ValueError: Object;
 }
+
+/// Declares a variable for each argument, or returns from the method. The types must match the format.
+macro_rules! parse {
+    ($arguments:expr, $format:expr, $($name:ident: $kind:ty),+) => {
+        $(let mut $name = <$kind>::default();)+
+        // SAFETY: The caller states the format's types.
+        if unsafe { $crate::python::PyArg_ParseTuple($arguments, $format.as_ptr(), $(&raw mut $name),+) } == 0 {
+            return core::ptr::null_mut();
+        }
+    };
+}
+pub(crate) use parse;
 
 /// `PyMethodDef`: name, function, flags and documentation.
 #[repr(C)]
@@ -81,6 +104,42 @@ impl Bytes {
 pub fn value_error(message: &CStr) -> Object {
     // SAFETY: The argument matches the format.
     unsafe { PyErr_Format(PyExc_ValueError, c"%s".as_ptr(), message.as_ptr()) }
+}
+
+pub fn none() -> Object {
+    // SAFETY: The format has no values.
+    unsafe { Py_BuildValue(c"".as_ptr()) }
+}
+
+pub fn number(value: usize) -> Object {
+    // SAFETY: Any value is valid.
+    unsafe { PyLong_FromSize_t(value) }
+}
+
+pub fn os_error(code: c_int) -> Object {
+    crate::errno::set(code);
+    // SAFETY: The argument is a class of exceptions.
+    unsafe { PyErr_SetFromErrno(PyExc_OSError) }
+}
+
+/// Calls `function(path)` from code that may have released the GIL. An exception is printed, and gives `None`.
+///
+/// # Safety
+/// `function` must be alive, and return an integer.
+pub unsafe fn call_back(function: Object, path: &CStr) -> Option<c_long> {
+    unsafe {
+        let state = PyGILState_Ensure();
+        let pending = PyErr_GetRaisedException();
+        let result = PyObject_CallFunction(function, c"y".as_ptr(), path.as_ptr());
+        let value = (!result.is_null()).then(|| PyLong_AsLong(result));
+        match value {
+            Some(_) => Py_DecRef(result),
+            None => PyErr_WriteUnraisable(function),
+        }
+        PyErr_SetRaisedException(pending);
+        PyGILState_Release(state);
+        value
+    }
 }
 
 /// `fill` returns whether it accepts the length.

@@ -7,6 +7,7 @@ from urllib.parse import unquote, urlsplit
 
 from .. import IS_PROCESS, phase
 from ..host.stores import mounts
+from . import sqlite_vfs
 
 WRITE = re.compile(r"\s*(INSERT|UPDATE|DELETE|REPLACE|CREATE|ALTER|DROP)\b", re.IGNORECASE)
 DRIVERS = 'euston.db.connect(), "sqlite+euston://" in SQLAlchemy, or the ENGINE "euston.django"'
@@ -38,6 +39,7 @@ def warn_of_file(database: Any) -> None:
 
 
 def patch_sqlite3(module: Any) -> None:
+    sqlite_vfs.install(module)
     connect = module.connect
 
     def connect_and_watch(database: Any, *args: Any, **options: Any) -> Any:

@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 
 from .libraries import STANDARD_LIBRARY
 
-NAMES = set("bz2 ctypes ctypes.util ctypes.wintypes fcntl grp lzma mmap pty pwd resource syslog termios tty _multiprocessing".split())
+NAMES = set("bz2 ctypes ctypes.util ctypes.wintypes lzma mmap pty resource syslog termios tty _multiprocessing".split())
 IMPORT = dis.opmap["IMPORT_NAME"]
 # The build observes `__import__`.
 MACHINERY = ("importlib", "importlib._bootstrap", "importlib._bootstrap_external", "euston_guest.inputs.spy")

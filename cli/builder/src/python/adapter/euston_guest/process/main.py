@@ -16,7 +16,7 @@ from .. import compat, phase, survey, warmup
 from ..compat import missing, storage
 from ..extension import extension
 from ..snapshot import ADAPTER, EXCHANGE, LIBRARY, PACKAGES, PROJECT, UNUSED_LIBRARY, compile_tree
-from . import absent, commands, django_start, django_static, index, modules, polling, pools, sentry, services, serving, sockets, sqlite_files, system, terminal, threads, tracing
+from . import absent, commands, django_start, django_static, index, modules, polling, pools, sentry, services, serving, sockets, sqlite_files, system, terminal, threads, tracing, unix
 from .preload import Preloader
 
 
@@ -27,6 +27,7 @@ class WasiCliRun026(exports.WasiCliRun026):  # type: ignore[misc]
 
 
 def start() -> None:
+    unix.resume()
     PRELOADER.inputs.randomness.reseed()
     system.resume()
     terminal.attach()
@@ -65,7 +66,8 @@ def preload() -> Preloader:
     # The project's directory was empty.
     sys.path_importer_cache.pop(str(PROJECT), None)
     importlib.invalidate_caches()
-    (EXCHANGE / "report.json").write_text(json.dumps({"done": True, "skipped": preloader.skipped, "zone_lookup": extension().zone_lookup()}))
+    report = {"done": True, "skipped": preloader.skipped, "zone_lookup": extension().zone_lookup(), "overrides": extension().overrides()}
+    (EXCHANGE / "report.json").write_text(json.dumps(report))
     return preloader
 
 

@@ -2,6 +2,7 @@
 
 import _socket
 import errno
+import ipaddress
 import os
 from collections.abc import Callable
 from select import POLLIN, poll
@@ -9,6 +10,9 @@ from typing import Any
 
 from .. import phase
 from .polling import must_yield, wait_for_events
+
+# Programs often pass the numbers of Linux, which are the indices here.
+DIRECTIONS = _socket.SHUT_RD, _socket.SHUT_WR, _socket.SHUT_RDWR
 
 
 def wait_readable(socket: Any) -> None:
@@ -48,13 +52,34 @@ def getsockname(socket: Any) -> Any:
     return ("::", 0, 0, 0) if socket.family == _socket.AF_INET6 else ("0.0.0.0", 0)
 
 
+def shutdown(socket: Any, how: int, /) -> None:
+    if not 0 <= how < len(DIRECTIONS):
+        raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
+    _socket.socket.shutdown(socket, DIRECTIONS[how])
+
+
+def require_numeric(host: Any, port: Any, flags: int) -> None:
+    try:
+        if flags & _socket.AI_NUMERICHOST and host is not None:
+            ipaddress.ip_address(os.fsdecode(host))
+        if flags & _socket.AI_NUMERICSERV and port:
+            int(port)
+    except ValueError:
+        raise _socket.gaierror(_socket.EAI_NONAME, "Name or service not known") from None
+
+
 def patch_socket(module: Any) -> None:
     resolve, create = module.getaddrinfo, module.socket.__init__
 
     def getaddrinfo(host: Any, port: Any, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0) -> list[Any]:
-        """libc ignores the type."""
+        """libc ignores the type and the flags."""
         phase.require_sandbox("uses the network")
+        require_numeric(host, port, flags)
+        if host is None and flags & module.AI_PASSIVE:
+            host = "::" if family == module.AF_INET6 else "0.0.0.0"
         addresses = dict.fromkeys((found[0], found[4]) for found in resolve(host, port, family, type, proto, flags))
+        if not addresses:
+            raise module.gaierror(module.EAI_NONAME, "The host has no address of this family")
         kinds = [(module.SOCK_STREAM, module.IPPROTO_TCP), (module.SOCK_DGRAM, module.IPPROTO_UDP)]
         return [(version, kind, number, "", address) for version, address in addresses for kind, number in kinds if type in (0, kind) and proto in (0, number)]
 
@@ -68,14 +93,40 @@ def patch_socket(module: Any) -> None:
         return getaddrinfo(host, None, module.AF_INET)[0][4][0]
 
     module.getaddrinfo, module.gethostbyname = getaddrinfo, gethostbyname
+    module.dup = os.dup
     module.gethostname = lambda: os.environ.get("HOSTNAME", "localhost")
     module.socket.__init__, module.socket.getsockname = initialize, getsockname
+    module.socket.shutdown = shutdown
+    module.SHUT_RD, module.SHUT_WR, module.SHUT_RDWR = range(len(DIRECTIONS))
+    # CPython defines ESHUTDOWN with the same number.
+    vars(errno)["errorcode"][errno.EPIPE] = "EPIPE"
     for name in ("recv", "recv_into", "recvfrom", "recvfrom_into", "_accept"):
         setattr(module.socket, name, after_waiting(name))
+
+
+def patch_selector_events(module: Any) -> None:
+    """Without `sendmsg`, a transport drops the head of its queue when the socket is full."""
+    transport = module._SelectorSocketTransport
+    send_head = transport._write_send
+
+    def send_or_keep_head(self: Any) -> None:
+        # Any other outcome calls `_maybe_resume_protocol`, or loses the connection.
+        head, self._has_sent = self._buffer[0], False
+        send_head(self)
+        if not (self._has_sent or self._conn_lost):
+            self._buffer.appendleft(head)
+
+    def note_progress(self: Any) -> None:
+        super(transport, self)._maybe_resume_protocol()
+        self._has_sent = True
+
+    transport._write_send, transport._maybe_resume_protocol = send_or_keep_head, note_progress
+    # This one joins the parts. The transport's own would send one in each round of the loop.
+    transport.writelines = module.transports.WriteTransport.writelines
 
 
 def patch_platform(module: Any) -> None:
     module.node = lambda: os.environ.get("HOSTNAME", "localhost")
 
 
-PATCHES = {"socket": patch_socket, "platform": patch_platform}
+PATCHES = {"socket": patch_socket, "asyncio.selector_events": patch_selector_events, "platform": patch_platform}

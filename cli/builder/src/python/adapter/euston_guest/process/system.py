@@ -29,7 +29,7 @@ process_id = os.getpid()
 
 
 def buffer_lines() -> None:
-    """Unbuffered streams drop what one write does not take, and would mix the lines of workers."""
+    """Unbuffered streams would mix the lines of workers."""
     for descriptor, name in enumerate(("stdout", "stderr"), start=1):
         stream: Any = open(descriptor, "w", buffering=1, encoding="utf-8", errors="backslashreplace", closefd=False)
         stream.buffer.raw.name = f"<{name}>"
@@ -98,17 +98,19 @@ def patch_os(module: Any) -> None:
         phase.require_sandbox("exits")
         exit_with_code(status & 0xFF)
 
-    masks = [0o022]
-
-    def umask(mask: int, /) -> int:
-        """Files have no permissions, and the container has one user."""
-        masks.append(mask & 0o777)
-        return masks.pop(0)
-
-    module._exit, module.umask = exit_now, umask
+    module._exit = exit_now
     module.getpid, module.getppid = staticmethod(lambda: process_id), staticmethod(lambda: 1)
-    # platformdirs imports this. Every file has the owner 0.
-    module.getuid = staticmethod(lambda: 0)
+
+
+def patch_tarfile(module: Any) -> None:
+    """Here even root cannot give a file away, and after that error tarfile would silently omit the mode and the time."""
+    chown = module.TarFile.chown
+
+    def try_chown(*args: Any, **options: Any) -> None:
+        with contextlib.suppress(module.ExtractError):
+            chown(*args, **options)
+
+    module.TarFile.chown = try_chown
 
 
 def patch_signal(module: Any) -> None:
@@ -140,4 +142,4 @@ def patch_time(module: Any) -> None:
     module.process_time, module.process_time_ns = module.monotonic, module.monotonic_ns
 
 
-PATCHES = {"os": patch_os, "signal": patch_signal, "time": patch_time}
+PATCHES = {"os": patch_os, "signal": patch_signal, "tarfile": patch_tarfile, "time": patch_time}
