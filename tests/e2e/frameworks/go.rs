@@ -12,6 +12,7 @@ use serde_json::json;
 use test_support::databases::{PASSWORD, Server};
 use test_support::loopback::free_port;
 
+use super::system::{Comparison, add_interpreter};
 use super::{Deployed, Project, body, output, succeed};
 use crate::cluster::{Cluster, binary};
 use crate::harness::web;
@@ -59,8 +60,24 @@ const POD_CHECKS: &[(&str, &[&str])] = &[
             "FOREIGN KEY constraint failed 0",
         ],
     ),
-    ("open-files", &["true too many open files"]),
-    ("user", &["wasm /"]),
+    (
+        "refused-sql",
+        &[
+            r#"unable to open database file: add "other.db" = "default" to sqlite-files under [stores] in euston.toml"#,
+            "unable to open database file: the option _fk, or its value, is not available for a replicated database (14)",
+            "RegisterFunc is not available for a replicated database",
+        ],
+    ),
+    (
+        "refused-maps",
+        &[
+            "mmap, except for reading a file, is not available in a Wasm sandbox",
+            "mmap with MAP_SHARED of a volume's file without flock is not available in a Wasm sandbox",
+            "true",
+        ],
+    ),
+    ("too-many-files", &["too many open files"]),
+    ("user", &["root /"]),
     ("memory", &["kept 150 MiB"]),
 ];
 
@@ -85,11 +102,23 @@ fn probe() -> Option<Project> {
         in_repository("tests/frameworks/go/probe"),
     ];
     succeed(project.command("cp").arg("-R").args(sources).arg("."));
+    add_interpreter(&project, "interpreter", ".");
     succeed(project.command(binary()).arg("init"));
     let file = project.path.join("euston.toml");
-    let settings = fs::read_to_string(&file).unwrap() + "[limits]\nmemory = '256Mi'\n";
+    let settings = fs::read_to_string(&file).unwrap()
+        + "[limits]\nmemory = '256Mi'\n"
+        + "[stores.sqlite-files]\n'mattn.db' = 'mattn'\n'modernc.db' = 'modernc'\n";
     fs::write(file, settings).unwrap();
     Some(project)
+}
+
+fn comparison() -> Comparison {
+    Comparison {
+        language: "go",
+        deployment: "my-app",
+        native: format!("'{}/probe' interpret", in_repository(FETCHED).display()),
+        pod: "probe interpret",
+    }
 }
 
 fn variables([postgres, mysql, redis]: &[Server; 3], host: &str) -> [(&'static str, String); 6] {
@@ -175,6 +204,13 @@ async fn a_service_behaves_as_its_native_build() {
             *lines
         );
     }
+    for driver in ["mattn", "modernc"] {
+        let recorded = project.path.join(format!("probe/drivers/{driver}.txt"));
+        assert_eq!(
+            body(&app, &format!("/checks/{driver}")).trim_end(),
+            fs::read_to_string(recorded).unwrap().trim_end()
+        );
+    }
     let list = format!("{}/checks", native.url);
     for name in until("the native build listens", || web::get_once(&list))
         .await
@@ -209,6 +245,8 @@ async fn a_service_behaves_as_its_native_build() {
         );
     }
 
+    comparison().run_quick(&project, &cluster);
+
     let signal = async { kill_process(Pid::from_child(&process.0), Signal::TERM).unwrap() };
     let delete = async { pods.delete(&name, &DeleteParams::default()).await.unwrap() };
     for rest in [
@@ -218,10 +256,13 @@ async fn a_service_behaves_as_its_native_build() {
         assert_eq!(rest, ["terminated signal received"]);
     }
 
-    let import = "package main\nimport _ \"github.com/mattn/go-sqlite3\"\n";
+    let library = project.path.join("library");
+    fs::create_dir(&library).unwrap();
+    fs::write(library.join("c.go"), "package library\nimport \"C\"\n").unwrap();
+    let import = "package main\nimport _ \"services/library\"\n";
     fs::write(project.path.join("probe/cgo.go"), import).unwrap();
     let refused = project.euston(&cluster, &["deploy"]);
-    crate::harness::site::assert_fails(&refused, "package github.com/mattn/go-sqlite3 needs cgo");
+    crate::harness::site::assert_fails(&refused, "package services/library needs cgo");
 }
 
 #[test]
@@ -236,6 +277,14 @@ fn the_template_passes_its_test_and_counts_visits() {
 
 mod nightly {
     use super::*;
+
+    #[test]
+    fn files_locks_and_sockets_behave_as_on_linux() {
+        let Some(project) = probe() else { return };
+        let cluster = Cluster::start(&[]);
+        project.deploy(&cluster, &[]);
+        comparison().run_long(&project, &cluster);
+    }
 
     #[test]
     fn the_previous_release_builds_the_template() {
@@ -261,6 +310,11 @@ mod nightly {
             .arg("--euston")
             .arg(binary());
         succeed(script.args(["results", package]));
+    }
+
+    #[test]
+    fn only_the_listed_tests_of_os_fail() {
+        check("os");
     }
 
     #[test]

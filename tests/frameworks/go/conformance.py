@@ -29,7 +29,7 @@ def run_pod(name: str, package: str, source: Path) -> str:
     container = {
         "name": "test",
         "image": f"{name}:latest",
-        "args": ["-test.short", "-test.v", "-test.timeout=5m"],
+        "args": ["-test.short", "-test.v", "-test.timeout=15m"],
         "workingDir": f"/go/src/{package}",
         "volumeMounts": [{"name": "source", "mountPath": "/go/src", "readOnly": True}],
     }
@@ -52,10 +52,23 @@ def expected_failures(package: str) -> set[str]:
     return {test for row in rows if row[:1] == [package] for test in row[1:]}
 
 
+def without_exceptions(source: Path, directory: Path) -> Path:
+    """Returns an overlay in which the tests of os no longer skip modes, pipes and relative links on wasip1."""
+    copies = {}
+    for test in [*source.glob("os/*_test.go"), source / "internal/testenv/testenv_notwin.go"]:
+        copy = directory / test.name
+        copy.write_text(re.sub(r'(GOOS [=!]=|case "android",) "wasip1"(?!.*IsAbs)', r'\1 "none"', test.read_text()))
+        copies[str(test)] = str(copy)
+    index = directory / "overlay.json"
+    index.write_text(json.dumps({"Replace": copies}))
+    return index
+
+
 def check(package: str, directory: Path, euston: str) -> bool:
     name, source = "go-" + package.replace("/", "-"), Path(run("go", "env", "GOROOT"), "src")
     wasm = directory / f"{name}.wasm"
-    run("sh", BUILD, "-test", "-o", wasm, package)
+    settings = [f"GOFLAGS='-overlay={without_exceptions(source, directory)}'"] if package == "os" else []
+    run("env", *settings, "sh", BUILD, "-test", "-o", wasm, package)
     run(euston, "image", "push", wasm, f"{name}:latest")
     log = run_pod(name, package, source)
     wasm.with_suffix(".log").write_text(log)
@@ -74,7 +87,7 @@ def check(package: str, directory: Path, euston: str) -> bool:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("directory", type=Path, help="for the programs and their logs")
-    parser.add_argument("packages", nargs="*", default=["net", "net/http", "crypto/tls"])
+    parser.add_argument("packages", nargs="*", default=["net", "net/http", "crypto/tls", "os"])
     parser.add_argument("--euston", default="euston", help="the binary")
     args = parser.parse_args()
     args.directory.mkdir(parents=True, exist_ok=True)

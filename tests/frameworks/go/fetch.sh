@@ -13,7 +13,7 @@ cd "$here/../../.."
 root=$PWD
 . tests/apt.sh
 
-libraries='filippo-edwards25519 github-beorn7-perks github-cespare-xxhash github-fsnotify-fsnotify github-go-chi-chi
+libraries='filippo-edwards25519 github-beorn7-perks github-cespare-xxhash github-coreos-bbolt github-fsnotify-fsnotify github-go-chi-chi
 github-go-sql-driver-mysql github-golang-protobuf-1-5 github-gomodule-redigo github-gorilla-websocket github-jackc-chunkreader-v2
 github-jackc-pgconn github-jackc-pgio github-jackc-pgpassfile github-jackc-pgproto3-v2 github-jackc-pgservicefile github-jackc-pgtype
 github-jackc-pgx-v4 github-klauspost-compress github-mattn-go-isatty github-mattn-go-sqlite3 github-munnerz-goautoneg
@@ -56,6 +56,9 @@ fi
     use_suite trixie
     # shellcheck disable=SC2046,SC2086 # lists of package names
     apt_unpack $(printf 'golang-%s-dev ' $libraries)
+    # Debian 13 lacks this driver. The adapter replaces all its files.
+    mkdir -p root/usr/share/gocode/src/modernc.org/sqlite
+    echo 'package sqlite' >root/usr/share/gocode/src/modernc.org/sqlite/sqlite.go
     python3 "$here/vendor.py" root/usr/share/gocode/src module
     # A patch of Debian omits the major version.
     sed -i 's,cespare/xxhash",cespare/xxhash/v2",' module/vendor/github.com/klauspost/compress/zstd/*.go
@@ -71,6 +74,8 @@ printf '%s\n' "PATH=$goroot/bin:$root/target/tools/kubectl-1.37:$PATH" "GOCACHE=
 export PATH="$goroot/bin:$PATH" $settings
 
 cd "$dir/module"
+rm -rf interpreter
+cp -R "$here/../system/interpreter" .
 for program; do
     rm -rf "$program"
     cp -R "$here/$program" .

@@ -15,8 +15,10 @@ const LIMITS: &[Limit] = &[
             "/go-sqlite3\"",
             "\"modernc.org/sqlite\"",
             "/driver/sqlite\"",
+            "/glebarez/sqlite\"",
+            "/glebarez/go-sqlite\"",
         ],
-        "this SQLite does not compile for Wasm; `sql.Open(\"euston\", \"default\")` opens the replicated database",
+        "this driver opens only a replicated database; name its file under [stores], as in `sqlite-files = { \"FILE\" = \"default\" }`",
     ),
     (&["exec.Command"], "a sandbox cannot start other programs"),
 ];

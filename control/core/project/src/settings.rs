@@ -129,6 +129,7 @@ impl Settings {
         sqlite_files::check_combinations(
             &mut keys,
             &settings.sqlite_files,
+            adapter,
             settings.mode(),
             settings.local_data,
         )?;

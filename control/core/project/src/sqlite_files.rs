@@ -5,6 +5,7 @@ use std::path::Path;
 
 use euston_api::names;
 
+use crate::content::Adapter;
 use crate::reader::{Invalid, Reader};
 use crate::sandbox::Mode;
 use crate::values;
@@ -29,6 +30,7 @@ pub(crate) fn entry(path: &str, label: &str) -> Result<(String, String), String>
 pub(crate) fn check_combinations(
     keys: &mut Reader,
     files: &[(String, String)],
+    adapter: Option<Adapter>,
     mode: Option<Mode>,
     is_local: bool,
 ) -> Result<(), Invalid> {
@@ -43,14 +45,24 @@ pub(crate) fn check_combinations(
     keys.require(KEY, !is_local, "cannot be combined with `local-data`")?;
     keys.require(
         KEY,
-        mode == Some(Mode::Process),
-        "requires the adapter python or typescript in process mode",
+        adapter == Some(Adapter::Go) || mode == Some(Mode::Process),
+        "requires the adapter go, or python or typescript in process mode",
     )
 }
 
 #[cfg(test)]
 mod tests {
     use crate::Settings;
+
+    #[test]
+    fn go_has_drivers_for_the_files_and_tokio_has_none() {
+        for (adapter, is_accepted) in [("go", true), ("tokio", false)] {
+            let text = format!(
+                "port = 80\nbuild = {{ adapter = '{adapter}', entry = 'a' }}\nstores.sqlite-files = {{ a = 'default' }}"
+            );
+            assert_eq!(Settings::parse(&text).is_ok(), is_accepted, "{text}");
+        }
+    }
 
     #[test]
     fn files_are_read_or_refused_with_the_reason() {

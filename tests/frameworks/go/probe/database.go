@@ -8,6 +8,11 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"github.com/mattn/go-sqlite3"
+	_ "modernc.org/sqlite"
+
+	"services/probe/drivers"
 )
 
 func scalar[T any](db interface{ QueryRow(string, ...any) *sql.Row }, query string, args ...any) (value T) {
@@ -18,6 +23,14 @@ func scalar[T any](db interface{ QueryRow(string, ...any) *sql.Row }, query stri
 func init() {
 	ctx := context.Background()
 	open := func() *sql.DB { return must(sql.Open("euston", "default")) }
+	podChecks["mattn"] = func(say report) { say(drivers.Report("sqlite3", "mattn.db")) }
+	podChecks["modernc"] = func(say report) { say(drivers.Report("sqlite", "modernc.db")) }
+	podChecks["refused-sql"] = func(say report) {
+		say(must(sql.Open("sqlite3", "other.db")).Ping())
+		say(must(sql.Open("sqlite", "modernc.db?_fk=1")).Ping())
+		hook := func(c *sqlite3.SQLiteConn) error { return c.RegisterFunc("abs", math.Abs, true) }
+		say(errorOf((&sqlite3.SQLiteDriver{ConnectHook: hook}).Open("mattn.db")))
+	}
 	podChecks["sql-values"] = func(say report) {
 		db, moment := open(), time.Date(2024, 2, 29, 1, 2, 3, 4, time.FixedZone("", 3600))
 		for _, value := range []any{math.MinInt64, 1.5, "é\x00", "", []byte{255}, []byte{}, nil, true} {

@@ -1,6 +1,7 @@
 // Probe reports what the standard library and common packages do. Its native build gives the expected results.
 //
 // GET /checks lists the checks, and GET /checks/NAME runs one. With an argument, it ends in the way that this names.
+// `probe interpret DIRECTORY` is the interpreter of tests/frameworks/system.
 package main
 
 import (
@@ -18,6 +19,8 @@ import (
 
 	"github.com/go-chi/chi/v5"
 	"github.com/sirupsen/logrus"
+
+	"services/interpreter"
 )
 
 // A check reports values, and panics at an unexpected error.
@@ -70,6 +73,10 @@ func end(how string) {
 }
 
 func main() {
+	if len(os.Args) == 3 && os.Args[1] == "interpret" {
+		interpreter.Run(os.Args[2])
+		return
+	}
 	if len(os.Args) > 1 {
 		end(os.Args[1])
 		return

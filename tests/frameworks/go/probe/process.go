@@ -125,11 +125,11 @@ func init() {
 	}
 	podChecks["user"] = func(say report) { say(must(user.Current()).Username, must(os.UserHomeDir())) }
 	podChecks["hostname"] = func(say report) { say(must(os.Hostname())) }
-	podChecks["open-files"] = func(say report) {
-		for count := 0; ; count++ {
+	podChecks["too-many-files"] = func(say report) {
+		for {
 			file, err := os.Open("/etc/hostname")
 			if err != nil {
-				say(count >= 115, errors.Unwrap(err))
+				say(errors.Unwrap(err))
 				return
 			}
 			defer file.Close()

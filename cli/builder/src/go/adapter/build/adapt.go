@@ -11,13 +11,17 @@ import (
 	"strings"
 )
 
-const (
-	unixPackage   = "golang.org/x/sys/unix"
-	stubsVariable = "EUSTON_GO_ALLOW_STUBS"
-)
+const stubsVariable = "EUSTON_GO_ALLOW_STUBS"
 
-// These compile for wasip1, but then watch no files, or do not notice that the server has closed a pooled connection.
-var prefersLinux = regexp.MustCompile(`^github\.com/(fsnotify/fsnotify(/internal)?|go-sql-driver/mysql|(redis/go-redis|go-redis/redis)(/v\d+)?/internal/pool)$`)
+func allowsStub(p *pkg) bool {
+	return slices.Contains(strings.Split(os.Getenv(stubsVariable), ","), p.ImportPath)
+}
+
+// These compile for wasip1, but then watch or lock no files, or do not notice that the server has closed a pooled connection.
+var prefersLinux = regexp.MustCompile(`^github\.com/(fsnotify/fsnotify(/internal)?|gofrs/flock|go-sql-driver/mysql|(redis/go-redis|go-redis/redis)(/v\d+)?/internal/pool)$`)
+
+// bbolt has its size limits in a file for each architecture. Those for 32 bits suit Wasm's memory.
+var isBolt = regexp.MustCompile(`^(go\.etcd\.io|github\.com/(coreos|etcd-io))/bbolt(/internal/common)?$`).MatchString
 
 // An adaptation chooses, for each package outside the standard library, its files for wasip1 or those for Linux.
 // The project's own packages try Linux first, and others try it if they do not compile.
@@ -46,6 +50,13 @@ func adaptPackages(t *toolchain, adapter, entry string) error {
 		if err != nil {
 			return err
 		}
+		if found, err := a.replaceDrivers(all); err != nil {
+			return err
+		} else if found {
+			// The imports of the originals are no longer in the program.
+			compile = false
+			continue
+		}
 		var changed bool
 		var failures []error
 		for _, p := range all {
@@ -71,8 +82,8 @@ func adaptPackages(t *toolchain, adapter, entry string) error {
 func (a *adaptation) prepare(p *pkg) error {
 	c := new(choice)
 	a.choices[p.ImportPath] = c
-	if p.ImportPath == unixPackage && p.Dir != "" {
-		return a.provideUnix(p)
+	if p.ImportPath == "golang.org/x/sys/unix" && p.Dir != "" {
+		return a.replace(p, "unix")
 	}
 	if len(p.IgnoredGoFiles) == 0 && !p.isOwn() {
 		return nil
@@ -82,15 +93,19 @@ func (a *adaptation) prepare(p *pkg) error {
 		return err
 	}
 	c.cgo = classifyCgo(sources, a.tags())
-	if c.cgo >= stubWithoutCgo && !slices.Contains(strings.Split(os.Getenv(stubsVariable), ","), p.ImportPath) {
+	if c.cgo >= stubWithoutCgo && !allowsStub(p) {
 		if c.cgo == requiredCgo {
 			return needsCgo(p)
 		}
 		return fmt.Errorf("%w\n  if the service never calls it, set %s=%s", needsCgo(p), stubsVariable, p.ImportPath)
 	}
+	// No file matches this architecture, so it selects neither assembly nor stubs for browsers.
+	arch := "generic"
+	if isBolt(p.ImportPath) {
+		arch = "386"
+	}
 	for _, file := range sources {
-		// No architecture matches, so this selects neither assembly nor stubs for browsers.
-		forLinux := file.isForLinux("generic", false, a.tags())
+		forLinux := file.isForLinux(arch, false, a.tags())
 		if forLinux != file.selected {
 			c.differing = append(c.differing, file)
 		}
@@ -102,7 +117,7 @@ func (a *adaptation) prepare(p *pkg) error {
 			}
 		}
 	}
-	if p.isOwn() && !slices.ContainsFunc(c.differing, namesWasm) || prefersLinux.MatchString(p.ImportPath) {
+	if p.isOwn() && !slices.ContainsFunc(c.differing, namesWasm) || prefersLinux.MatchString(p.ImportPath) || isBolt(p.ImportPath) {
 		return a.useLinuxFiles(p, c)
 	}
 	return nil
@@ -119,7 +134,8 @@ func needsCgo(p *pkg) error {
 	return fmt.Errorf("package %s needs cgo, which Wasm does not have; use a package in pure Go", p.ImportPath)
 }
 
-func (a *adaptation) provideUnix(p *pkg) error {
+// replace gives a package the files of directories in _overlay in place of its own.
+func (a *adaptation) replace(p *pkg, overlays ...string) error {
 	dir, err := a.editableDir(p)
 	if err != nil {
 		return err
@@ -127,7 +143,12 @@ func (a *adaptation) provideUnix(p *pkg) error {
 	for _, name := range p.GoFiles {
 		a.files.remove(filepath.Join(dir, name))
 	}
-	return a.files.addTree(filepath.Join(a.adapter, "_overlay/unix"), dir)
+	for _, name := range overlays {
+		if err := a.files.addTree(filepath.Join(a.adapter, "_overlay", name), dir); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // retry gives a package that does not compile its other files, or fails.

@@ -12,12 +12,14 @@ import (
 var removedFiles = strings.Fields(`
 	net/fd_fake net/fd_wasip1 net/file_wasip1 net/interface_stub net/net_fake net/sock_stub net/sockopt_fake
 	net/tcpsockopt_stub net/http/transport_default_wasm crypto/x509/root_wasm time/zoneinfo_wasip1
-	os/executable_wasm os/pipe_wasm os/sys_bsd net/file_wasip1_test net/net_fake_test`)
+	os/executable_wasm os/pipe_wasm os/sys_bsd net/file_wasip1_test net/net_fake_test
+	os/file_open_wasip1 os/stat_wasip1 internal/poll/fd_wasip1 internal/syscall/unix/utimes_wasip1`)
 
 // Go's own code for other systems, which runs unchanged.
 var enabledFiles = strings.Fields(`
 	net/fd_posix net/fd_unix net/file_stub net/sock_posix net/http/transport_default_other
-	crypto/x509/root_linux time/zoneinfo_unix`)
+	crypto/x509/root_linux time/zoneinfo_unix
+	os/file_open_unix os/stat_linux internal/poll/fd_unixjs archive/tar/stat_unix archive/tar/stat_actime1`)
 
 // An edit replaces every match in a file of the standard library, and fails if there is none.
 type edit struct{ file, pattern, replacement string }
@@ -27,9 +29,9 @@ func prologue(file, function, statement string) edit {
 	return edit{file, `^func ` + regexp.QuoteMeta(function) + `\(.*\{$`, "$0 " + statement + ";"}
 }
 
-// override frees a name for _overlay/std. The original gets the prefix "stock".
-func override(file, name string) edit {
-	return edit{file, `^(func|type) (` + name + `)\b`, "$1 stock$2"}
+// override frees names for _overlay/std. Each original gets the prefix "stock".
+func override(file, names string) edit {
+	return edit{file, `^(func|type) (` + names + `)\b`, "$1 stock$2"}
 }
 
 func forDescriptors(file, function, results string) edit {
@@ -41,6 +43,8 @@ var edits = []edit{
 	override("runtime/os_wasip1.go", "nanotime1"),
 	{"runtime/os_wasm.go", `^\tblocMax = .*`, "skipAdapterPages()"},
 	{"runtime/os_wasm.go", `^const _NSIG = 0`, "const _NSIG = 32"},
+	// Stores such as bbolt take this as the page size of their files, for which Wasm's 64 KiB are too large.
+	{"runtime/runtime.go", `return int\(physPageSize\)`, "return 4096"},
 	{"runtime/timestub.go", `sec, nsec = walltime\(\)\n.*`, "\nreturn bothClocks()"},
 	{"runtime/proc.go", `(now, pollUntil, _ := pp\.timers\.check\()0`, "${1}pollIfOverdue(pp)"},
 	// Unless the collector has idle work, the blocking poll follows at once, and one host call suffices.
@@ -54,31 +58,27 @@ var edits = []edit{
 	prologue("runtime/lock_wasip1.go", "notetsleepg", "if ns < 0 { parkOnNote(n); return true }"),
 	prologue("runtime/lock_wasip1.go", "notewakeup", "if n.key > 1 { wakeParkedNote(n); return }"),
 
-	override("syscall/fs_wasip1.go", "Open"),
-	override("syscall/fs_wasip1.go", "Pipe"),
+	override("syscall/fs_wasip1.go", "Open|Openat|Pread|Pwrite|Seek|Fsync|Ftruncate|Truncate|Pipe"),
+	override("syscall/fs_wasip1.go", "Stat|Lstat|Fstat|Chmod|Fchmod|Chown|Lchown|Fchown|UtimesNano"),
+	override("syscall/fs_wasip1.go", "Chdir|Mkdir|Rmdir|Unlink|Rename|Link|Symlink|Readlink"),
+	override("syscall/syscall_wasip1.go", "Getuid|Geteuid|Getgid|Getegid|Getgroups|Umask"),
 	override("syscall/syscall_wasip1.go", "Getrlimit"),
 	override("syscall/syscall_wasip1.go", "Kill"),
 	override("syscall/syscall_wasip1.go", "SysProcAttr"),
 	forDescriptors("syscall/fs_wasip1.go", "Read", "readDescriptor(fd, b)"),
 	forDescriptors("syscall/fs_wasip1.go", "Write", "writeDescriptor(fd, b)"),
 	forDescriptors("syscall/fs_wasip1.go", "Close", "closeDescriptor(fd)"),
-	forDescriptors("syscall/fs_wasip1.go", "Fstat", "statDescriptor(fd, st)"),
-	forDescriptors("syscall/fs_wasip1.go", "fd_fdstat_get_flags", "FDFLAG_NONBLOCK, nil"),
-	forDescriptors("syscall/fs_wasip1.go", "fd_fdstat_get_type", "descriptorType(fd)"),
+	forDescriptors("syscall/fs_wasip1.go", "fd_fdstat_get_flags", "descriptorFlags(fd)"),
 	forDescriptors("syscall/syscall_wasip1.go", "SetNonblock", "nil"),
-	{"syscall/fs_wasip1.go", `stringslite\.HasPrefix\(path, p\.name\)`, "$0 && isWithin(path, p.name)"},
-	{"syscall/fs_wasip1.go", `cwd = preopens\[0\]\.name`, `cwd = "/"`},
-	prologue("syscall/fs_wasip1.go", "preparePath", "path = EustonHostPath(path)"),
-	prologue("syscall/fs_wasip1.go", "Openat", "path = EustonHostPath(path)"),
-	prologue("syscall/fs_wasip1.go", "Symlink", "path = EustonHostPath(path)"),
-	{"internal/syscall/unix/at_wasip1.go", `^func [A-Z].*\bpath string.*\{$`, "$0 path = syscall.EustonHostPath(path);"},
-	{"internal/syscall/unix/at_wasip1.go", `^func [A-Z].*\bnewpath string.*\{$`,
-		"$0 oldpath, newpath = syscall.EustonHostPath(oldpath), syscall.EustonHostPath(newpath);"},
-	prologue("internal/syscall/unix/utimes_wasip1.go", "Utimensat", "path = syscall.EustonHostPath(path)"),
+	// This function reads the mounts of WASI 0.1.
+	{"syscall/fs_wasip1.go", `^func init(\(\) \{\n\tdirNameBuf)`, "func _$1"},
+	{"syscall/fs_wasip1.go", `^\tGid uint32`, "$0; Rdev uint64; Blksize, Blocks int64; Atim, Mtim, Ctim Timespec"},
+	{enabledPath("os/stat_linux.go"), `fs\.sys\.Size`, "int64($0)"},
 	{"internal/poll/fd_unix.go", `(?s)(^func \(fd \*FD\) Read\(.*?)fd\.pd\.prepareRead\(fd\.isFile\)`, "${1}fd.prepareStreamRead()"},
 
 	// Most images have a user for this call, and libraries fail without one.
-	{"os/user/lookup_stubs.go", `^\tswitch runtime\.GOOS \{`, `if u.Username == "" { u.Username = "wasm" }; $0`},
+	{"os/user/lookup_stubs.go", `^\tswitch runtime\.GOOS \{`, `if u.Username == "" { u.Username = syscall.EustonUserName() }; $0`},
+	{"os/user/lookup_stubs.go", `^\t"strconv"`, `$0; "syscall"`},
 	prologue("os/signal/signal_unix.go", "enableSignal", "watchStop(sig)"),
 	prologue("os/signal/signal_unix.go", "ignoreSignal", "watchStop(sig)"),
 
@@ -120,17 +120,6 @@ func adaptStandardLibrary(t *toolchain, adapter string) error {
 		}
 	}
 	return t.files.addTree(filepath.Join(adapter, "_overlay/std"), t.source(""))
-}
-
-// addDriver registers the driver "euston" in database/sql, so that go.mod needs no entry for it.
-func addDriver(t *toolchain, adapter string) error {
-	if err := t.files.addTree(filepath.Join(adapter, "sqlite"), t.source("database/sql/internal/sqlite")); err != nil {
-		return err
-	}
-	if err := t.files.addTree(filepath.Join(adapter, "_overlay/sql"), t.source("database/sql")); err != nil {
-		return err
-	}
-	return prologue("database/sql/convert.go", "convertAssignRows", "if sqliteTime(dest, src) { return nil }").apply(t)
 }
 
 func (e edit) apply(t *toolchain) error {

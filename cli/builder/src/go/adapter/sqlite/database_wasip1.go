@@ -1,10 +1,10 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"database/sql/driver"
 	"errors"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -26,23 +26,32 @@ type database struct {
 	main, second session
 
 	sync.Mutex
-	// The latest assignment to each of sessionPragmas, and how many there have been.
-	pragmas map[string]string
-	version int
+	// Those of the driver "euston", whose connections share them.
+	settings settings
+	// See Conn.configure.
+	configured sync.Map
+	types      typeCache
 }
 
 type session struct {
 	handle  uint32
-	version int
+	applied settings
 }
 
-// The settings of a connection that change the effect of statements.
-var sessionPragmas = []string{"CASE_SENSITIVE_LIKE", "FOREIGN_KEYS", "RECURSIVE_TRIGGERS"}
+// settings has the latest statement that assigned each pragma, or "" for the host's default. Only its keys are followed.
+type settings map[string]string
+
+// The pragmas of a connection that change the effect of statements, and their defaults.
+var sessionPragmas = map[string]string{
+	"BUSY_TIMEOUT": "10000", "CASE_SENSITIVE_LIKE": "0", "FOREIGN_KEYS": "1", "IGNORE_CHECK_CONSTRAINTS": "0",
+	"LEGACY_ALTER_TABLE": "0", "QUERY_ONLY": "0", "RECURSIVE_TRIGGERS": "0",
+}
 
 var databases sync.Map
 
 func databaseNamed(label string) *database {
-	d, _ := databases.LoadOrStore(label, &database{label: label, turn: make(chan struct{}, 1), pragmas: map[string]string{}})
+	shared := settings{"CASE_SENSITIVE_LIKE": "", "FOREIGN_KEYS": "", "RECURSIVE_TRIGGERS": ""}
+	d, _ := databases.LoadOrStore(label, &database{label: label, turn: make(chan struct{}, 1), settings: shared})
 	return d.(*database)
 }
 
@@ -55,48 +64,66 @@ func (d *database) tryAcquire() bool {
 	}
 }
 
-func (d *database) acquire(ctx context.Context) error {
+func (d *database) acquire(ctx context.Context, timeout time.Duration) error {
 	select {
 	case d.turn <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(lockWait):
+	case <-time.After(timeout):
 		return errLocked
 	}
 }
 
 func (d *database) release() { <-d.turn }
 
-func (d *database) run(on *session, s statement, values []driver.Value) (*result, error) {
+// assignedBy returns the name of the setting that a statement assigns, if any.
+func (all settings) assignedBy(s statement) string {
+	name, value := s.pragma()
+	if _, isFollowed := all[name]; isFollowed && value != "" {
+		return name
+	}
+	return ""
+}
+
+func (d *database) run(on *session, c *conn, s statement, values []driver.Value) (*result, error) {
 	d.Lock()
 	defer d.Unlock()
-	if err := d.prepare(on); err != nil {
+	if err := d.prepare(on, c.settings); err != nil {
 		return nil, err
 	}
 	found, err := execute(on.handle, s.text, values)
-	if err == nil && s.word(0) == "PRAGMA" && len(s.tokens) > 2 && slices.Contains(sessionPragmas, s.word(1)) {
-		d.version++
-		d.pragmas[s.word(1)], on.version = s.text, d.version
+	// SQLite ignores foreign_keys within a transaction.
+	if name := c.settings.assignedBy(s); err == nil && name != "" && (name != "FOREIGN_KEYS" || len(c.levels) == 0) {
+		c.settings[name], on.applied[name] = s.text, s.text
 	}
 	return found, err
 }
 
-func (d *database) prepare(s *session) (err error) {
+func (d *database) prepare(s *session, wanted settings) (err error) {
 	if s.handle == 0 {
 		if s.handle, err = openSession(d.label); err != nil {
 			return err
 		}
+		s.applied = settings{}
 	}
-	if s.version != d.version {
-		for _, text := range d.pragmas {
-			if _, err := execute(s.handle, text, nil); err != nil {
+	for name, initial := range sessionPragmas {
+		if s.applied[name] != wanted[name] {
+			if _, err := execute(s.handle, cmp.Or(wanted[name], "PRAGMA "+name+" = "+initial), nil); err != nil {
 				return err
 			}
+			s.applied[name] = wanted[name]
 		}
-		s.version = d.version
 	}
 	return nil
+}
+
+// needsTurn reports whether a statement may write, or depends on the main session.
+func (d *database) needsTurn(c *conn, s statement) bool {
+	d.Lock()
+	defer d.Unlock()
+	verb := s.verb()
+	return verb != "SELECT" && verb != "VALUES" && c.settings.assignedBy(s) == ""
 }
 
 // reset ends the main session, and so its transaction. The caller has the turn.

@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"io"
+	"time"
 	"unicode/utf8"
 )
 
@@ -16,31 +17,43 @@ func (Driver) Open(label string) (driver.Conn, error) {
 	if !utf8.ValidString(label) {
 		return nil, errors.New("the database's name is not valid UTF-8")
 	}
-	return &conn{db: databaseNamed(label)}, nil
+	db := databaseNamed(label)
+	return &conn{db: db, settings: db.settings, lockWait: lockWait}, nil
 }
 
 type conn struct {
-	db *database
+	db       *database
+	settings settings
+	lockWait time.Duration
 	// See levelsAfter. The connection has the database's turn while this is not empty.
 	levels   []string
 	readOnly bool
 }
 
 func (c *conn) runScript(ctx context.Context, script string, args []driver.NamedValue) (*result, error) {
-	if !utf8.ValidString(script) {
-		return nil, errors.New("the statement is not valid UTF-8")
-	}
-	statements, last := split(script), new(result)
+	statements := split(script)
 	if len(args) > 0 && len(statements) != 1 {
 		return nil, errors.New("a call with arguments must have exactly one statement")
 	}
-	wasOpen := len(c.levels) > 0
-	for _, s := range statements {
+	return c.runEach(statements, func(s statement) (*result, error) {
 		values, err := s.bind(args)
-		if err == nil {
-			last, err = c.run(ctx, s, values)
-		}
 		if err != nil {
+			return nil, err
+		}
+		return c.run(ctx, s, values)
+	})
+}
+
+// runEach returns the last statement's result.
+func (c *conn) runEach(statements []statement, run func(statement) (*result, error)) (last *result, err error) {
+	for _, s := range statements {
+		if !utf8.ValidString(s.text) {
+			return nil, errors.New("the statement is not valid UTF-8")
+		}
+	}
+	last, wasOpen := new(result), len(c.levels) > 0
+	for _, s := range statements {
+		if last, err = run(s); err != nil {
 			// A transaction that the script began would block all other connections.
 			if !wasOpen {
 				c.abandon()
@@ -57,14 +70,14 @@ func (c *conn) run(ctx context.Context, s statement, values []driver.Value) (*re
 	}
 	wasOpen := len(c.levels) > 0
 	if !wasOpen && !c.db.tryAcquire() {
-		if verb := s.verb(); verb == "SELECT" || verb == "VALUES" {
-			return c.db.run(&c.db.second, s, values)
+		if !c.db.needsTurn(c, s) {
+			return c.db.run(&c.db.second, c, s, values)
 		}
-		if err := c.db.acquire(ctx); err != nil {
+		if err := c.db.acquire(ctx, c.lockWait); err != nil {
 			return nil, err
 		}
 	}
-	found, err := c.db.run(&c.db.main, s, values)
+	found, err := c.db.run(&c.db.main, c, s, values)
 	after := s.levelsAfter(c.levels)
 	if err == nil {
 		c.levels = after
@@ -81,7 +94,7 @@ func (c *conn) run(ctx context.Context, s statement, values []driver.Value) (*re
 
 func (c *conn) endTurn() {
 	if c.readOnly {
-		if _, err := c.db.run(&c.db.main, statement{text: "PRAGMA query_only = OFF"}, nil); err != nil {
+		if _, err := c.db.run(&c.db.main, c, statement{text: "PRAGMA query_only = OFF"}, nil); err != nil {
 			c.db.reset()
 		}
 	}
@@ -99,7 +112,7 @@ func (c *conn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx
 	if !options.ReadOnly || len(c.levels) > 0 {
 		return c, c.do(ctx, "BEGIN")
 	}
-	if err := c.db.acquire(ctx); err != nil {
+	if err := c.db.acquire(ctx, c.lockWait); err != nil {
 		return nil, err
 	}
 	c.levels, c.readOnly = []string{""}, true
@@ -139,8 +152,14 @@ func (c *conn) QueryContext(ctx context.Context, script string, args []driver.Na
 // Prepare keeps only the text. The host caches compiled statements.
 func (c *conn) Prepare(script string) (driver.Stmt, error) { return prepared{c, script}, nil }
 
+// An ExecQuerier runs scripts.
+type ExecQuerier interface {
+	driver.ExecerContext
+	driver.QueryerContext
+}
+
 type prepared struct {
-	conn   *conn
+	conn   ExecQuerier
 	script string
 }
 
@@ -152,11 +171,11 @@ func (prepared) Exec([]driver.Value) (driver.Result, error) { return nil, errors
 func (prepared) Query([]driver.Value) (driver.Rows, error)  { return nil, errors.ErrUnsupported }
 
 func (p prepared) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
-	return p.conn.runScript(ctx, p.script, args)
+	return p.conn.ExecContext(ctx, p.script, args)
 }
 
 func (p prepared) QueryContext(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {
-	return p.conn.runScript(ctx, p.script, args)
+	return p.conn.QueryContext(ctx, p.script, args)
 }
 
 type result struct {

@@ -102,10 +102,26 @@ func (s statement) verb() string {
 	return ""
 }
 
+// pragma returns the name and the first token of the value of a pragma of the main database.
+func (s statement) pragma() (name, value string) {
+	switch {
+	case s.word(0) != "PRAGMA":
+		return "", ""
+	case s.word(1) == "MAIN" && s.word(2) == ".":
+		return identifier(s.word(3)), s.word(5)
+	}
+	return identifier(s.word(1)), s.word(3)
+}
+
+// identifier gives equal names the same spelling.
+func identifier(token string) string { return strings.ToUpper(unquoted(token)) }
+
+func unquoted(token string) string { return strings.Trim(token, "'\"`[]") }
+
 // levelsAfter follows a successful statement's effect on the open savepoints, where "" stands for BEGIN.
 func (s statement) levelsAfter(levels []string) []string {
 	last := len(s.tokens) - 1
-	name := strings.Trim(s.word(last), "'\"`[]")
+	name := identifier(s.word(last))
 	latest := len(levels) - 1
 	for latest > 0 && levels[latest] != name {
 		latest--
@@ -158,11 +174,18 @@ func (s statement) bind(args []driver.NamedValue) ([]driver.Value, error) {
 			return nil, fmt.Errorf("the parameter %s has no argument", name)
 		}
 		values[i] = storedValue(args[at].Value)
-		if text, ok := values[i].(string); ok && !utf8.ValidString(text) {
-			return nil, fmt.Errorf("argument %d is not valid UTF-8; pass it as []byte", at+1)
+		if err := checkText(values[i], at+1); err != nil {
+			return nil, err
 		}
 	}
 	return values, nil
+}
+
+func checkText(value driver.Value, ordinal int) error {
+	if text, ok := value.(string); ok && !utf8.ValidString(text) {
+		return fmt.Errorf("argument %d is not valid UTF-8; pass it as []byte", ordinal)
+	}
+	return nil
 }
 
 func argumentFor(name string, position int, args []driver.NamedValue) int {

@@ -1,7 +1,7 @@
 package sql
 
 import (
-	"database/sql/internal/sqlite"
+	"database/sql/euston/sqlite"
 	"time"
 )
 

@@ -137,31 +137,48 @@ const (
 )
 
 const (
-	F_RDLCK       = syscall.F_RDLCK
-	F_SETLK       = syscall.F_SETLK
-	F_SETLKW      = syscall.F_SETLKW
-	F_UNLCK       = syscall.F_UNLCK
-	F_WRLCK       = syscall.F_WRLCK
-	LOCK_EX       = syscall.LOCK_EX
-	LOCK_NB       = syscall.LOCK_NB
-	LOCK_SH       = syscall.LOCK_SH
-	LOCK_UN       = syscall.LOCK_UN
-	O_CLOEXEC     = syscall.O_CLOEXEC
-	O_CREAT       = syscall.O_CREAT
-	O_NOCTTY      = syscall.O_NOCTTY
-	O_NONBLOCK    = syscall.O_NONBLOCK
-	O_RDONLY      = syscall.O_RDONLY
-	O_RDWR        = syscall.O_RDWR
-	O_WRONLY      = syscall.O_WRONLY
-	RLIMIT_NOFILE = syscall.RLIMIT_NOFILE
-	RUSAGE_SELF   = syscall.RUSAGE_SELF
-	SYS_IOCTL     = syscall.SYS_IOCTL
-	Stderr        = syscall.Stderr
-	Stdin         = syscall.Stdin
-	Stdout        = syscall.Stdout
-	TCGETS        = syscall.TCGETS
-	TCSETS        = syscall.TCSETS
-	TIOCGWINSZ    = syscall.TIOCGWINSZ
+	AT_FDCWD            = syscall.AT_FDCWD
+	AT_SYMLINK_NOFOLLOW = syscall.AT_SYMLINK_NOFOLLOW
+	F_GETLK             = syscall.F_GETLK
+	F_OFD_GETLK         = syscall.F_OFD_GETLK
+	F_OFD_SETLK         = syscall.F_OFD_SETLK
+	F_OFD_SETLKW        = syscall.F_OFD_SETLKW
+	F_RDLCK             = syscall.F_RDLCK
+	F_SETLK             = syscall.F_SETLK
+	F_SETLKW            = syscall.F_SETLKW
+	F_UNLCK             = syscall.F_UNLCK
+	F_WRLCK             = syscall.F_WRLCK
+	LOCK_EX             = syscall.LOCK_EX
+	LOCK_NB             = syscall.LOCK_NB
+	LOCK_SH             = syscall.LOCK_SH
+	LOCK_UN             = syscall.LOCK_UN
+	MADV_NORMAL         = syscall.MADV_NORMAL
+	MADV_RANDOM         = syscall.MADV_RANDOM
+	MADV_SEQUENTIAL     = syscall.MADV_SEQUENTIAL
+	MADV_WILLNEED       = syscall.MADV_WILLNEED
+	MAP_POPULATE        = syscall.MAP_POPULATE
+	MAP_PRIVATE         = syscall.MAP_PRIVATE
+	MAP_SHARED          = syscall.MAP_SHARED
+	O_CLOEXEC           = syscall.O_CLOEXEC
+	O_CREAT             = syscall.O_CREAT
+	O_DSYNC             = syscall.O_DSYNC
+	O_NOCTTY            = syscall.O_NOCTTY
+	O_NONBLOCK          = syscall.O_NONBLOCK
+	O_RDONLY            = syscall.O_RDONLY
+	O_RDWR              = syscall.O_RDWR
+	O_SYNC              = syscall.O_SYNC
+	O_WRONLY            = syscall.O_WRONLY
+	PROT_READ           = syscall.PROT_READ
+	PROT_WRITE          = syscall.PROT_WRITE
+	RLIMIT_NOFILE       = syscall.RLIMIT_NOFILE
+	RUSAGE_SELF         = syscall.RUSAGE_SELF
+	SYS_IOCTL           = syscall.SYS_IOCTL
+	Stderr              = syscall.Stderr
+	Stdin               = syscall.Stdin
+	Stdout              = syscall.Stdout
+	TCGETS              = syscall.TCGETS
+	TCSETS              = syscall.TCSETS
+	TIOCGWINSZ          = syscall.TIOCGWINSZ
 )
 
 type (
@@ -183,16 +200,20 @@ type (
 
 var (
 	Bind          = syscall.Bind
+	Chmod         = syscall.Chmod
 	Close         = syscall.Close
 	CloseOnExec   = syscall.CloseOnExec
 	Dup           = syscall.Dup
 	Dup2          = syscall.Dup2
 	Dup3          = syscall.Dup3
 	Exec          = syscall.Exec
+	Fchmod        = syscall.Fchmod
+	Fchmodat      = syscall.Fchmodat
 	FcntlFlock    = syscall.FcntlFlock
 	Fdatasync     = syscall.Fdatasync
 	Flock         = syscall.Flock
 	Fstat         = syscall.Fstat
+	Fstatfs       = syscall.Fstatfs
 	Fsync         = syscall.Fsync
 	Getegid       = syscall.Getegid
 	Geteuid       = syscall.Geteuid
@@ -207,7 +228,12 @@ var (
 	Kill          = syscall.Kill
 	Listen        = syscall.Listen
 	Lstat         = syscall.Lstat
+	Madvise       = syscall.Madvise
 	Mkfifo        = syscall.Mkfifo
+	Mlock         = syscall.Mlock
+	Mmap          = syscall.Mmap
+	Munlock       = syscall.Munlock
+	Munmap        = syscall.Munmap
 	Open          = syscall.Open
 	Read          = syscall.Read
 	Recvfrom      = syscall.Recvfrom

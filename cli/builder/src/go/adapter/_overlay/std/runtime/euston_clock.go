@@ -2,6 +2,8 @@
 
 package runtime
 
+import _ "unsafe"
+
 //go:wasmimport wasi:clocks/monotonic-clock@0.2.12 now
 func monotonicNow() int64
 
@@ -39,6 +41,9 @@ func nanotime1() int64 {
 	}
 	return now
 }
+
+//go:linkname sleepGoroutine syscall.sleepGoroutine
+func sleepGoroutine(ns int64) { timeSleep(ns) }
 
 func beginTimeSlice() { timeSliceStart, timeSliceOver = 0, false }
 

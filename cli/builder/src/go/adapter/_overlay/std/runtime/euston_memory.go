@@ -19,13 +19,34 @@ func skipAdapterPages() {
 
 var heapStart uintptr
 
-// defaultMemoryLimit leaves a reserve for fragmentation, because linear memory never shrinks.
-func defaultMemoryLimit() int64 {
-	limit, ok := parseByteCount(gogetenv("EUSTON_MEMORY_LIMIT"))
-	if !ok {
-		limit = 4 << 30
+func containerLimit() int64 {
+	if limit, ok := parseByteCount(gogetenv("EUSTON_MEMORY_LIMIT")); ok {
+		return limit
 	}
-	return max(limit-int64(heapStart), 0) / 5 * 4
+	return 4 << 30
+}
+
+// defaultMemoryLimit leaves a reserve for fragmentation, because linear memory never shrinks.
+func defaultMemoryLimit() int64 { return max(containerLimit()-int64(heapStart), 0) / 5 * 4 }
+
+// growForMap permanently takes n zeroed bytes, or fewer if they extend the caller's free region. It returns an
+// empty region near the container's limit, where growth would end the program.
+//
+//go:linkname growForMap syscall.growForMap
+func growForMap(n, freeStart, freeEnd uintptr) (start, end uintptr) {
+	limit := uintptr(containerLimit())
+	systemstack(func() {
+		if freeEnd == bloc {
+			n -= freeEnd - freeStart
+		}
+		if n = memRound(n); bloc+n <= limit-limit/16 && sbrk(n) != nil {
+			start, end = bloc-n, bloc
+			// GOMEMLIMIT then includes it.
+			memstats.other_sys.add(int64(n))
+			gcController.mappedReady.Add(int64(n))
+		}
+	})
+	return start, end
 }
 
 // garbageExceedsLimit overrides the CPU limiter, which stops assists and lets the heap grow freely. One pause of the

@@ -1,4 +1,4 @@
-// The descriptors that are not files of WASI 0.1. None of them blocks.
+// All descriptors except the standard streams. Only files block.
 
 package syscall
 
@@ -10,11 +10,12 @@ import (
 // Lower numbers belong to the WASI 0.1 adapter.
 const firstDescriptor = 1024
 
-type descriptor interface {
+type descriptor interface{ close() }
+
+type pollable interface {
 	// watch reports the token once, when the descriptor may be ready. It returns whether
 	// the watch lasts through other calls on the descriptor.
 	watch(write bool, token uint32) (lasts bool)
-	close()
 }
 
 var descriptors struct {
@@ -31,8 +32,11 @@ func setPollHooks(pollable func(int) bool, watch func(int, bool, uint32) bool)
 func wakeToken(token uint32)
 
 func init() {
-	setPollHooks(func(fd int) bool { return find(fd) != nil }, func(fd int, write bool, token uint32) bool {
-		if d := find(fd); d != nil {
+	setPollHooks(func(fd int) bool {
+		_, ok := find(fd).(pollable)
+		return ok
+	}, func(fd int, write bool, token uint32) bool {
+		if d, ok := find(fd).(pollable); ok {
 			return d.watch(write, token)
 		}
 		wakeToken(token)
@@ -82,6 +86,8 @@ func readDescriptor(fd int, b []byte) (int, error) {
 	case *udpSocket:
 		n, _, _, err := d.receive(b)
 		return n, err
+	case *file:
+		return d.read(b, &d.offset)
 	case pipeReader:
 		return d.read(b)
 	case device:
@@ -96,6 +102,8 @@ func writeDescriptor(fd int, b []byte) (int, error) {
 		return d.write(b)
 	case *udpSocket:
 		return d.send(b, nil)
+	case *file:
+		return d.write(b, &d.offset)
 	case pipeWriter:
 		return d.write(b)
 	case device:
@@ -104,22 +112,13 @@ func writeDescriptor(fd int, b []byte) (int, error) {
 	return -1, EBADF
 }
 
-func descriptorType(fd int) (Filetype, error) {
-	switch find(fd).(type) {
+// descriptorFlags is the result of F_GETFL.
+func descriptorFlags(fd int) (uint32, error) {
+	switch d := find(fd).(type) {
 	case nil:
-		return FILETYPE_UNKNOWN, EBADF
-	case *tcpSocket:
-		return FILETYPE_SOCKET_STREAM, nil
-	case *udpSocket:
-		return FILETYPE_SOCKET_DGRAM, nil
-	case device:
-		return FILETYPE_CHARACTER_DEVICE, nil
+		return 0, EBADF
+	case *file:
+		return uint32(d.flags), nil
 	}
-	return FILETYPE_UNKNOWN, nil
-}
-
-func statDescriptor(fd int, st *Stat_t) error {
-	kind, err := descriptorType(fd)
-	*st = Stat_t{Filetype: kind, Mode: 0o600}
-	return err
+	return FDFLAG_NONBLOCK, nil
 }

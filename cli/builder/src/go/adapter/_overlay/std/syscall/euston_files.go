@@ -1,89 +1,346 @@
-// The files of /dev that services name in their configuration, and mount points.
+// Open files, on wasi:filesystem 0.2.
 
 package syscall
 
-import "internal/stringslite"
-
-// A device is a standard stream's descriptor, or one of the constants.
-type device int
-
-const (
-	nullDevice device = -1 - iota
-	randomDevice
+import (
+	"sync"
+	"unsafe"
 )
 
-func deviceAt(path string) (device, bool) {
-	switch path {
-	case "/dev/stdin":
-		return Stdin, true
-	case "/dev/stdout":
-		return Stdout, true
-	case "/dev/stderr":
-		return Stderr, true
-	case "/dev/null":
-		return nullDevice, true
-	case "/dev/random", "/dev/urandom":
-		return randomDevice, true
+const (
+	O_DSYNC = O_SYNC
+
+	// The host may shorten a read to this size before the end of a file.
+	hostReadBytes = 64 << 10
+	// The host's copy of the data counts against the container's memory.
+	transferBytesMax = 1 << 20
+)
+
+// Package internal/poll names this type.
+type Iovec struct {
+	Base *byte
+	Len  uint64
+}
+
+// fileMutex guards all files and maps. One suffices, because each host call blocks all goroutines.
+var fileMutex sync.Mutex
+
+type file struct {
+	location
+	flags  int
+	offset int64
+	closed bool
+	// It holds a lock of Flock.
+	locked bool
+	// The process may hold range locks through it.
+	hasRanges bool
+	// See Truncate.
+	truncator *file
+	// See identify.
+	id      fileID
+	listing listing
+}
+
+func (f *file) canRead() bool  { return !f.closed && f.flags&O_WRONLY == 0 }
+func (f *file) canWrite() bool { return !f.closed && f.flags&(O_WRONLY|O_RDWR) != 0 }
+
+// findFile returns ifOther for another kind of descriptor.
+func findFile(fd int, ifOther Errno) (*file, error) {
+	d := find(fd)
+	if f, ok := d.(*file); ok {
+		return f, nil
 	}
-	return 0, false
-}
-
-func (d device) read(b []byte) (int, error) {
-	switch d {
-	case nullDevice:
-		return 0, nil
-	case randomDevice:
-		return len(b), RandomGet(b)
+	if d == nil && uint(fd) > Stderr {
+		return nil, EBADF
 	}
-	return Read(int(d), b)
+	return nil, ifOther
 }
 
-func (d device) write(b []byte) (int, error) {
-	if d < 0 {
-		return len(b), nil
+// atFile runs a call with fileMutex held.
+func atFile(fd int, ifOther Errno, call func(*file) error) error {
+	fileMutex.Lock()
+	defer fileMutex.Unlock()
+	f, err := findFile(fd, ifOther)
+	if err != nil {
+		return err
 	}
-	return Write(int(d), b)
+	return call(f)
 }
 
-func (device) watch(_ bool, token uint32) bool {
-	wakeToken(token)
-	return false
+func Open(path string, flags int, mode uint32) (int, error) {
+	return Openat(AT_FDCWD, path, flags, mode)
 }
 
-func (device) close() {}
-
-func Open(path string, mode int, perm uint32) (int, error) {
+func Openat(dirfd int, path string, flags int, mode uint32) (int, error) {
 	if d, ok := deviceAt(path); ok {
 		return register(d), nil
 	}
-	fd, err := stockOpen(path, mode, perm)
-	// The adapter's table of descriptors is full.
-	if err == ENOMEM {
-		err = EMFILE
+	f := &file{flags: flags}
+	if err := atPath(dirfd, path, func(l location) error { return f.open(l, mode) }); err != nil {
+		return -1, err
 	}
-	return fd, err
+	return register(f), nil
 }
 
-// isWithin compares whole names: a volume at /data does not contain /database.
-func isWithin(path, mount string) bool {
-	rest, ok := stringslite.CutPrefix(path, stringslite.TrimSuffix(mount, "/"))
-	return ok && (rest == "" || rest[0] == '/')
-}
-
-// isValidPath reports whether the host accepts a path. It traps on any string that is not UTF-8.
-func isValidPath(path string) bool {
-	for i, r := range path {
-		if r == '\uFFFD' && !stringslite.HasPrefix(path[i:], "\uFFFD") {
-			return false
+// hostFlags packs the members of a flags type of WIT.
+func hostFlags(members ...bool) (flags uint32) {
+	for i, isSet := range members {
+		if isSet {
+			flags |= 1 << i
 		}
 	}
-	return true
+	return flags
 }
 
-// EustonHostPath replaces a path that would trap by one that fails with EINVAL.
-func EustonHostPath(path string) string {
-	if isValidPath(path) {
-		return path
+func (f *file) has(flags int) bool { return f.flags&flags == flags }
+
+func (f *file) open(l location, mode uint32) error {
+	if f.has(O_CREAT) {
+		useCreationMode(mode)
 	}
-	return "\x00"
+	var r result
+	how := hostFlags(f.has(O_CREAT), f.has(O_DIRECTORY), f.has(O_CREAT|O_EXCL), f.has(O_TRUNC))
+	fileOpen(l.base, !f.has(O_NOFOLLOW), l.name, how, hostFlags(f.canRead(), f.canWrite()), &r)
+	switch err := r.fileErr(4); {
+	case err == ENOMEM:
+		return EMFILE
+	case err != nil && (f.canWrite() || f.has(O_CREAT)):
+		return l.changeErr(err)
+	case err != nil:
+		return err
+	}
+	f.location = location{mount: l.mount, base: *r.u32(4), absolute: l.absolute}
+	if f.has(O_TRUNC) {
+		return f.truncateMaps(0)
+	}
+	return nil
+}
+
+func (f *file) close() {
+	fileMutex.Lock()
+	defer fileMutex.Unlock()
+	f.closed = true
+	f.listing.reset()
+	if f.truncator != nil {
+		dropFile(f.truncator.base)
+	}
+	if f.isMapped() {
+		// As on Linux, a map keeps the file open, but the locks of the process end.
+		fileLockRange(f.base, processOwner, 0, 0, noLock, new(result))
+	} else {
+		dropFile(f.base)
+	}
+}
+
+// read advances the offset.
+func (f *file) read(b []byte, offset *int64) (int, error) {
+	fileMutex.Lock()
+	defer fileMutex.Unlock()
+	if !f.canRead() {
+		return -1, EBADF
+	}
+	n, err := f.fill(b, *offset)
+	if n == 0 && err != nil {
+		return -1, err
+	}
+	*offset += int64(n)
+	return n, nil
+}
+
+// fill reads until the buffer is full or the file ends.
+func (f *file) fill(b []byte, offset int64) (n int, _ error) {
+	for last := hostReadBytes; n < len(b) && last >= hostReadBytes; n += last {
+		var r result
+		receiveAt(unsafe.Pointer(&b[n]))
+		fileRead(f.base, int64(min(len(b)-n, transferBytesMax)), offset+int64(n), &r)
+		if err := r.fileErr(4); err == EBADF {
+			return n, EISDIR
+		} else if err != nil {
+			return n, err
+		}
+		last = int(*r.u32(8))
+	}
+	return n, nil
+}
+
+// write advances the offset.
+func (f *file) write(b []byte, offset *int64) (n int, err error) {
+	fileMutex.Lock()
+	defer fileMutex.Unlock()
+	if !f.canWrite() {
+		return -1, EBADF
+	}
+	for n < len(b) {
+		part := b[n:min(len(b), n+transferBytesMax)]
+		start, end, err := f.writePart(part, *offset)
+		if err != nil && n == 0 {
+			return -1, err
+		} else if start == end {
+			break
+		}
+		n, *offset = n+int(end-start), end
+		if err := f.updateMaps(part[:end-start], start); err != nil {
+			return -1, err
+		}
+	}
+	if f.has(O_SYNC) {
+		if err := f.sync(fileSync); err != nil {
+			return -1, err
+		}
+	}
+	return n, nil
+}
+
+// writePart returns the range of the file that it has written.
+func (f *file) writePart(b []byte, offset int64) (start, end int64, err error) {
+	if f.has(O_APPEND) {
+		var st Stat_t
+		if err = f.append(b); err == nil {
+			err = f.stat(true, &st)
+		}
+		if err != nil {
+			return 0, 0, err
+		}
+		return int64(st.Size) - int64(len(b)), int64(st.Size), nil
+	}
+	var r result
+	if fileWrite(f.base, &b[0], uint32(len(b)), offset, &r); r.failed() {
+		return 0, 0, r.fileErr(8)
+	}
+	return offset, offset + int64(r[1]), nil
+}
+
+// append makes one write, so that another pod's cannot divide it. The node needs no permit for that.
+func (f *file) append(b []byte) error {
+	var r result
+	if fileAppender(f.base, &r); r.failed() {
+		return r.fileErr(4)
+	}
+	stream := *r.u32(4)
+	defer dropOutput(stream)
+	if outputWrite(stream, &b[0], uint32(len(b)), &r); !r.failed() {
+		outputFlush(stream, &r)
+	}
+	if !r.failed() {
+		return nil
+	}
+	if hasCause, cause := *r.u8(4) == 0, *r.u32(8); hasCause {
+		defer dropError(cause)
+		if fileErrorCode(cause, &r); *r.u8(0) == 1 {
+			return fileErrors[*r.u8(1)]
+		}
+	}
+	return EIO
+}
+
+func findSeekable(fd int, offset int64) (*file, error) {
+	if offset < 0 {
+		return nil, EINVAL
+	}
+	return findFile(fd, ESPIPE)
+}
+
+func Pread(fd int, b []byte, offset int64) (int, error) {
+	f, err := findSeekable(fd, offset)
+	if err != nil {
+		return -1, err
+	}
+	return f.read(b, &offset)
+}
+
+func Pwrite(fd int, b []byte, offset int64) (int, error) {
+	f, err := findSeekable(fd, offset)
+	if err != nil {
+		return -1, err
+	}
+	return f.write(b, &offset)
+}
+
+// position converts an offset to one from the start of the file.
+func (f *file) position(offset int64, whence int) (int64, error) {
+	switch whence {
+	case WHENCE_SET:
+	case WHENCE_CUR:
+		offset += f.offset
+	case WHENCE_END:
+		var st Stat_t
+		if err := f.stat(true, &st); err != nil {
+			return -1, err
+		}
+		offset += int64(st.Size)
+	default:
+		return -1, EINVAL
+	}
+	if offset < 0 {
+		return -1, EINVAL
+	}
+	return offset, nil
+}
+
+func Seek(fd int, offset int64, whence int) (position int64, err error) {
+	err = atFile(fd, ESPIPE, func(f *file) error {
+		if position, err = f.position(offset, whence); err != nil {
+			return err
+		}
+		// A listing can only start again.
+		if f.listing.handle != 0 && (offset != 0 || whence != WHENCE_SET) {
+			return EINVAL
+		}
+		f.offset = position
+		f.listing.reset()
+		return nil
+	})
+	return position, err
+}
+
+func (f *file) sync(call func(uint32, *result)) error {
+	var r result
+	call(f.base, &r)
+	return r.fileErr(1)
+}
+
+func Fsync(fd int) error {
+	return atFile(fd, EINVAL, func(f *file) error { return f.sync(fileSync) })
+}
+
+func Fdatasync(fd int) error {
+	return atFile(fd, EINVAL, func(f *file) error { return f.sync(fileSyncData) })
+}
+
+func (f *file) truncate(size int64) error {
+	if size < 0 || !f.canWrite() {
+		return EINVAL
+	}
+	var r result
+	if fileSetSize(f.base, size, &r); r.failed() {
+		return r.fileErr(1)
+	}
+	return f.truncateMaps(size)
+}
+
+func Ftruncate(fd int, size int64) error {
+	return atFile(fd, EINVAL, func(f *file) error { return f.truncate(size) })
+}
+
+// Truncate has to open the file. Closing it would end the process's range locks, so it stays open with their holder.
+func Truncate(path string, size int64) error {
+	if size < 0 {
+		return EINVAL
+	}
+	return atPath(AT_FDCWD, path, func(l location) error {
+		holder := l.rangeHolder()
+		if holder != nil && holder.truncator != nil {
+			return holder.truncator.truncate(size)
+		}
+		f := &file{flags: O_WRONLY}
+		if err := f.open(l, 0); err != nil {
+			return err
+		}
+		if holder != nil {
+			holder.truncator = f
+		} else {
+			defer dropFile(f.base)
+		}
+		return f.truncate(size)
+	})
 }

@@ -44,11 +44,6 @@ const (
 	O_NONBLOCK = 0
 	O_NOCTTY   = 0
 
-	LOCK_SH = 1
-	LOCK_EX = 2
-	LOCK_NB = 4
-	LOCK_UN = 8
-
 	RUSAGE_SELF = 0
 
 	// Syscall fails with ENOSYS, so nothing is a terminal.
@@ -82,37 +77,23 @@ type SysProcAttr struct {
 	Pdeathsig                            Signal
 }
 
-type Statfs_t struct {
-	Type, Bsize, Frsize, Flags          int64
-	Blocks, Bfree, Bavail, Files, Ffree uint64
-}
-
-type Flock_t struct {
-	Type, Whence int16
-	Start, Len   int64
-	Pid          int32
-}
-
 type unsupported string
 
 func (call unsupported) Error() string { return string(call) + " is not available in a Wasm sandbox" }
 func (unsupported) Unwrap() error      { return ENOSYS }
 
-func Chroot(string) error                     { return unsupported("chroot") }
-func Dup3(int, int, int) error                { return unsupported("dup3") }
-func Exec(string, []string, []string) error   { return unsupported("execve") }
-func FcntlFlock(uintptr, int, *Flock_t) error { return unsupported("fcntl") }
-func Flock(int, int) error                    { return unsupported("flock") }
-func Getpgid(int) (int, error)                { return -1, unsupported("getpgid") }
-func Getrusage(int, *Rusage) error            { return unsupported("getrusage") }
-func Mkfifo(string, uint32) error             { return unsupported("mkfifo") }
-func Setgid(int) error                        { return unsupported("setgid") }
-func Setgroups([]int) error                   { return unsupported("setgroups") }
-func Setsid() (int, error)                    { return -1, unsupported("setsid") }
-func Setuid(int) error                        { return unsupported("setuid") }
-func Statfs(string, *Statfs_t) error          { return unsupported("statfs") }
+func Chroot(string) error                   { return unsupported("chroot") }
+func Dup3(int, int, int) error              { return unsupported("dup3") }
+func Exec(string, []string, []string) error { return unsupported("execve") }
+func Getpgid(int) (int, error)              { return -1, unsupported("getpgid") }
+func Getrusage(int, *Rusage) error          { return unsupported("getrusage") }
+func Mkfifo(string, uint32) error           { return unsupported("mkfifo") }
+func Setgid(int) error                      { return unsupported("setgid") }
+func Setgroups([]int) error                 { return unsupported("setgroups") }
+func Setsid() (int, error)                  { return -1, unsupported("setsid") }
+func Setuid(int) error                      { return unsupported("setuid") }
 
-// A pod's limit on sockets, which cannot be changed.
+// A pod's limit on sockets, and that on files, which cannot be changed.
 var descriptorLimit = Rlimit{Cur: 8192, Max: 8192}
 
 func Getrlimit(resource int, limit *Rlimit) error {
@@ -129,5 +110,3 @@ func Setrlimit(resource int, limit *Rlimit) error {
 	}
 	return nil
 }
-
-func Fdatasync(fd int) error { return Fsync(fd) }
