@@ -17,6 +17,11 @@ ALLOWED = [
         r"reset (client|server); receive .*: 0 \w+ ECONNRESET -> 0 \w+ end",
         "| resetting a connection, or closing it with unread data | The peer reads the end of the stream instead of `ECONNRESET` |",
     ),
+    Allowed(
+        "python node go",
+        r".*; symlink /.*: \w+ -> EPERM",
+        "| Creating a symbolic link with an absolute target | It fails with `EPERM` |",
+    ),
 ]
 
 
