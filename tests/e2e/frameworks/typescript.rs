@@ -58,6 +58,7 @@ const EXPRESS: &[Case] = &[
     ("POST /body", &[JSON, "-d{"], 400, "Bad Request"),
     ("POST /body", &["-da[b]=1"], 201, r#"{"a":{"b":"1"}}"#),
     ("POST /upload", &["-Fname=a", "-Ffile=content;filename=a.txt"], 200, r#"["a","content"]"#),
+    ("/lines", &[], 200, r#"["ë","😀","100644"]"#),
     ("/cookies", &[], 200, "set-cookie: a=1; Path=/\r\nset-cookie: b=s%3A2."),
     ("/cookies", &["-bc=3; d=s:3.forged"], 200, r#"[{"c":"3"},{"d":false}]"#),
     ("/session", &[], 200, "set-cookie: connect.sid="),

@@ -38,6 +38,15 @@ describe("commands", { concurrency: 4 }, () => {
     assert.equal((await inPod(["node", "-e", code, ...names])).stdout, names.map((name) => `ENOTSUP ${name}\n`).join(""));
   });
 
+  test("flock of fs-ext waits until the holder closes its file", async () => {
+    const code = `const [fs, { flock, flockSync }] = [require("fs"), require("fs-ext")];
+      const [first, second] = [1, 2].map(() => fs.openSync("/tmp/lock", "w"));
+      flockSync(first, "ex");
+      flock(second, "ex", (error) => console.log("locked", error));
+      flock(second, "shnb", (error) => (console.log(error.code), fs.closeSync(first)));`;
+    assert.equal((await inPod(["node", "-e", code])).stdout, "EAGAIN\nlocked null\n");
+  });
+
   test("an unknown command", async () => {
     const { code, stderr } = await inPod(["sh", "-c", "ls"]);
     assert.match(stderr, /sh: not found/);

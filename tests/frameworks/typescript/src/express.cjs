@@ -3,6 +3,7 @@ const fs = require("fs");
 const http = require("http");
 const https = require("https");
 const path = require("path");
+const readline = require("readline");
 const compression = require("compression");
 const cookieParser = require("cookie-parser");
 const cors = require("cors");
@@ -23,6 +24,13 @@ function create(express) {
   app.get("/users/:id", (req, res) => res.json({ id: req.params.id, query: req.query }));
   app.post("/body", (req, res) => res.status(201).json(req.body));
   app.post("/upload", multer({ dest: "/tmp/uploads" }).single("file"), (req, res) => res.json([req.body.name, fs.readFileSync(req.file.path, "utf8")]));
+  app.get("/lines", async (req, res) => {
+    const file = `${fs.mkdtempSync("/tmp/lines")}/text`;
+    for await (const bytes of ReadableStream.from("ë\n😀".split("")).pipeThrough(new TextEncoderStream())) fs.appendFileSync(file, bytes);
+    const lines = [];
+    for await (const line of readline.createInterface(fs.createReadStream(file, { highWaterMark: 1 }))) lines.push(line);
+    res.json([...lines, fs.statSync(file).mode.toString(8)]);
+  });
   app.post("/echo", (req, res) => req.pipe(res));
   app.get("/cookies", (req, res) => res.cookie("a", "1").cookie("b", "2", { signed: true }).json([req.cookies, req.signedCookies]));
   app.get("/session", session({ secret: "secret", resave: false, saveUninitialized: true }), (req, res) => res.json(req.sessionID.length));

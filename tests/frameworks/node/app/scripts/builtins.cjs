@@ -24,6 +24,8 @@ function codeOf(action) {
 }
 
 const PROBES = {
+  ...require("./chunks.cjs"),
+  ...require("./files.cjs"),
   cluster: () => [cluster.isPrimary, cluster.isMaster, cluster.isWorker, cluster.worker],
   os: () => [os.arch() === process.arch, os.totalmem() > os.freemem(), os.freemem() > 0, os.uptime() > 0, os.networkInterfaces().lo[0].cidr],
   memory() {
@@ -88,6 +90,10 @@ const PROBES = {
     const [bytes, plain] = [Buffer.alloc(4), new Uint8Array(2)];
     return [bytes.write("aëë"), bytes, bytes.copy(plain), bytes.subarray(0, 2).equals(plain), ["YQ", "YQ==x", "-_-_"].map((one) => Buffer.from(one, "base64")), Buffer.from("61zz", "hex")];
   },
+  encodings() {
+    const wide = Buffer.from("ab\u6100ab", "utf16le");
+    return [Buffer.from("611z", "hex"), Buffer.alloc(2).write("61", 0, 0, "hex"), wide.lastIndexOf("b", "utf16le"), wide.indexOf("\u6200", "utf16le"), wide.copy(Buffer.alloc(1), 0, wide.length, 99)];
+  },
   zlib() {
     const packed = zlib.gzipSync("a".repeat(100));
     const damaged = Buffer.from(packed).fill(0, packed.length - 8, packed.length - 4);
@@ -95,6 +101,17 @@ const PROBES = {
   },
   unusedWasm: () => void WebAssembly.compile(Buffer.from("\0asm\x01\0\0\0")).then(WebAssembly.instantiate),
   server: () => ["http", "https"].map((name) => require("node:http").createServer() instanceof require(name).Server),
+  destroyed: () => new Promise((done) => {
+    const duplex = new stream.PassThrough();
+    duplex.cork();
+    duplex.write("a", ({ code }) => done(code));
+    duplex.destroy();
+  }),
+  tracing: () => new Promise((asyncEnd) => {
+    const channel = require("node:diagnostics_channel").tracingChannel("probe");
+    channel.subscribe({ asyncEnd });
+    channel.traceCallback(setImmediate, 0, {}, undefined, () => {}, null, "result");
+  }),
   operators: () => stream.Readable.from([1, 2]).map((one) => one * 2).toArray(),
   console: () => void (console.group("group"), console.table([{ a: 1 }]), console.count(), console.groupEnd()),
   patterns: () => ["\\p{Lu}", String.raw`[^\P{Ll}a]`, "\\[\\p{Emoji_Presentation}"].map((source) => "aË ë[😀".match(new RegExp(source, "gu"))),

@@ -7,12 +7,15 @@ import { ADAPTER, readIfPresent } from "./install.mjs";
 
 /** @typedef {"handler" | "process"} Mode */
 
+/** jco-std's versions of Node.js's modules. The package exports only some of its files. */
+const STANDARD_MODULES = "node_modules/@bytecodealliance/jco-std/dist/wasi/0.2.x/node/24.x.x";
+
 /** Importing one of these works, but each of its functions throws. */
 export const MISSING_MODULES = ["child_process", "dgram", "domain", "http2", "inspector", "inspector/promises", "repl", "trace_events", "wasi"];
 
 /** The CommonJS exports of a module. Those that are not listed come from unenv. @type {Record<string, string>} */
 const BUILTINS = {
-  ...Object.fromEntries(["buffer", "crypto", "fs", "process", "stream", "util", "zlib"].map((name) => [name, `require("./node/${name}.ts").default`])),
+  ...Object.fromEntries(["buffer", "crypto", "fs", "process", "readline", "stream", "util", "zlib"].map((name) => [name, `require("./node/${name}.ts").default`])),
   console: "console",
   events: `require("events/events.js")`,
   "fs/promises": `require("node:fs").promises`,
@@ -20,9 +23,10 @@ const BUILTINS = {
   https: `require("./node/http.ts").withProtocol("https:")`,
   path: `Object.assign(require("path-browserify"), { toNamespacedPath: (path) => path })`,
   "path/posix": `require("node:path")`,
+  "readline/promises": `require("node:readline").promises`,
   "stream/promises": `require("node:stream").promises`,
   "stream/web": "globalThis",
-  string_decoder: `require("string_decoder/lib/string_decoder.js")`,
+  string_decoder: `{ ...require("#std/string-decoder.js") }`,
   timers: "{ setTimeout, setInterval, setImmediate, clearTimeout, clearInterval, clearImmediate }",
 };
 
@@ -35,18 +39,15 @@ const MODE_BUILTINS = {
     "timers/promises": `{ setTimeout: (delay, value) => new Promise((done) => setTimeout(done, delay, value)), setImmediate: (value) => new Promise((done) => setImmediate(done, value)) }`,
   },
   process: {
-    ...Object.fromEntries("async_hooks cluster dns events module net os perf_hooks readline sqlite timers tls tty util v8 vm worker_threads".split(" ").map((name) => [name, `require("./process/node/${name}.ts").default`])),
-    ...Object.fromEntries(["dns", "readline", "timers"].map((name) => [`${name}/promises`, `require("node:${name}").promises`])),
+    ...Object.fromEntries("async_hooks cluster diagnostics_channel dns events module net os perf_hooks sqlite stream timers tls tty util v8 vm worker_threads".split(" ").map((name) => [name, `require("./process/node/${name}.ts").default`])),
+    ...Object.fromEntries(["dns", "timers"].map((name) => [`${name}/promises`, `require("node:${name}").promises`])),
     ...Object.fromEntries(MISSING_MODULES.map((name) => [name, `require("./node/missing.ts").constantsOf("${name}", require("unenv/node/${name}").default)`])),
     inspector: `{ ...require("./node/missing.ts").missingMembers("inspector", "open close waitForDebugger Session"), url() {} }`,
     assert: `require("#std/assert/index.js").default`,
     "assert/strict": `require("node:assert").strict`,
-    diagnostics_channel: `{ ...require("#std/diagnostics-channel.js").default }`,
     path: `require("#std/path.js").createPath({ initialCwd: () => process.cwd(), getEnvironment: () => [] })`,
     "path/win32": `require("node:path").win32`,
-    stream: `require("#std/stream/index.js").default`,
     "stream/consumers": `{ ...require("#std/stream/consumers.js") }`,
-    string_decoder: `{ ...require("#std/string-decoder.js") }`,
     sys: `require("node:util")`,
     url: `{ ...require("unenv/node/url").default, URLSearchParams }`,
     "util/types": `require("node:util").types`,
@@ -59,6 +60,7 @@ export const ABORT_CONTROLLER = "module.exports = Object.assign(AbortController,
 /** The exports of the packages that a process gets from the adapter. @type {Record<string, string>} */
 export const PROCESS_PACKAGES = {
   "better-sqlite3": `require("./process/sqlite/better-sqlite3.ts").default`,
+  "fs-ext": `require("./process/fs-ext.ts").default`,
   // The build has already done their work.
   ...Object.fromEntries(["ts-node/register", "ts-node/register/transpile-only", "tsx/cjs", "tsconfig-paths/register", "source-map-support/register"].map((name) => [name, "{}"])),
 };
@@ -68,7 +70,7 @@ const NEEDS_SOCKETS = /^(pg|postgres|mysql2?|mariadb|mssql|mongodb|mongoose|redi
 export const NEEDS_WEBSOCKETS = /^(ws|socket\.io|@hono\/node-ws)$/;
 /** Completes a sentence about the package. @type {[RegExp, string][]} */
 const UNSUPPORTED = [
-  [/^(better-sqlite3|node:sqlite)$/, 'needs mode = "process" under [sandbox] in euston.toml'],
+  [/^(better-sqlite3|fs-ext|node:sqlite)$/, 'needs mode = "process" under [sandbox] in euston.toml'],
   [/^(sqlite3|bun:sqlite)$/, "is native code; use better-sqlite3 or node:sqlite"],
   [/^@prisma\/client$/, `needs a native or WebAssembly engine; ${DATABASE}`],
   [NEEDS_WEBSOCKETS, "needs WebSockets, which a sandbox cannot accept; use server-sent events"],
@@ -83,7 +85,7 @@ export const VIEW_ENGINES = ["ejs", "pug", "jade", "hbs", "hjs", "twig"];
 
 /** The source that replaces a module of Node.js, if the specifier names one. @param {string} specifier @param {Mode} mode */
 export function builtinSource(specifier, mode) {
-  const name = specifier.replace(/^node:/, "").replace(/^process\/$/, "process");
+  const name = specifier.replace(/^node:/, "").replace(/^(process|string_decoder)\/$/, "$1");
   if (!(builtinModules.includes(name) || (specifier === "node:sqlite" && mode === "process")) || name.startsWith("_")) return undefined;
   return { name, source: `module.exports = ${MODE_BUILTINS[mode][name] ?? BUILTINS[name] ?? `require("unenv/node/${name}").default`};` };
 }
@@ -98,11 +100,17 @@ export function isPlainHonoServer(specifier, importer) {
   return specifier === "@hono/node-server" && !/getRequestListener|RequestError|upgradeWebSocket/.test(readIfPresent(importer));
 }
 
-/** Resolves `#mode/FILE`, with which the adapter's shared code imports from handler/ or process/. @param {Mode} mode @returns {import("esbuild").Plugin} */
-export function modePlugin(mode) {
+/**
+ * Resolves `#std/FILE`, and `#mode/FILE`, with which the adapter's shared code imports from handler/ or process/.
+ * @param {Mode} mode @param {string} toolchain @returns {import("esbuild").Plugin}
+ */
+export function modePlugin(mode, toolchain) {
   return {
     name: "mode",
-    setup: (build) => build.onResolve({ filter: /^#mode\// }, ({ path, importer }) => (importer.startsWith(ADAPTER) ? { path: join(ADAPTER, path.replace("#mode", mode)) } : undefined)),
+    setup(build) {
+      build.onResolve({ filter: /^#mode\// }, ({ path, importer }) => (importer.startsWith(ADAPTER) ? { path: join(ADAPTER, path.replace("#mode", mode)) } : undefined));
+      build.onResolve({ filter: /^#std\// }, ({ path, resolveDir }) => (join(resolveDir, "/").startsWith(ADAPTER) ? { path: join(toolchain, path.replace("#std", STANDARD_MODULES)) } : undefined));
+    },
   };
 }
 

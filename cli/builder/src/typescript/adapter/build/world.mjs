@@ -23,9 +23,9 @@ const IMPLIED = /^wasi:(io\/.*|http\/types|clocks\/monotonic-clock)@0\.2\.12$/;
 export function writeWit(directory, toolchain, used, mode) {
   const further = used.filter((name) => !INTERFACES.includes(name) && !IMPLIED.test(name));
   cpSync(join(toolchain, "node_modules/@bytecodealliance/jco/lib/wit/builtin/0.2.12"), join(directory, "deps"), { recursive: true });
-  if (mode === "process") cpSync(join(ADAPTER, "process/process.wit"), join(directory, "deps/euston-process.wit"));
+  if (mode === "process") for (const name of ["files", "process"]) cpSync(join(ADAPTER, `process/${name}.wit`), join(directory, `deps/euston-${name}.wit`));
   cpSync(join(ADAPTER, "components/components.wit"), join(directory, "deps/euston-components.wit"));
-  const unknown = further.filter((name) => !/^(wasi:.*@0\.2\.12$|euston:components\/)/.test(name) && !(mode === "process" && name.startsWith("euston:process/")));
+  const unknown = further.filter((name) => !/^(wasi:.*@0\.2\.12$|euston:components\/)/.test(name) && !(mode === "process" && /^euston:(files|process)\//.test(name)));
   const files = unknown.length > 0 && existsSync("wit") ? readdirSync("wit").filter((name) => name.endsWith(".wit")) : [];
   for (const name of files) cpSync(join("wit", name), join(directory, "deps", name));
   const packages = files.map((name) => readFileSync(join("wit", name), "utf8"));

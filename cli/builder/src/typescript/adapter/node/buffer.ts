@@ -1,42 +1,51 @@
-// `node:buffer`: unenv's Buffer, with base64url and with the engine's codecs, which are much faster than interpreted ones.
+// `node:buffer`: unenv's Buffer, without its slow codecs and the methods whose results differ from Node.js's.
 
 import upstream from "unenv/node/buffer";
+import { invalidArgType } from "#std/errors/core.js";
+import { validateInteger } from "#std/internal/validation.js";
+import { encode, encodingOf, findEncoding } from "./encodings.ts";
 
 interface Codecs {
   toBase64(options: { alphabet: string; omitPadding: boolean }): string;
   toHex(): string;
 }
 
+const STRING_LENGTH_MAX = 2 ** 30 - 2;
+
 const buffer = upstream as unknown as typeof import("node:buffer");
 export const Buffer = buffer.Buffer;
-const { from, byteLength, isEncoding } = Buffer;
-const { copy, equals, toString, write } = Buffer.prototype as Buffer;
-const find = Uint8Array.prototype.indexOf;
-const encoder = new TextEncoder();
+const { from, byteLength } = Buffer;
+const { equals, toString } = Buffer.prototype as Buffer;
+const { indexOf, lastIndexOf } = Uint8Array.prototype;
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
-
-function isUtf8(encoding: unknown): boolean {
-  return typeof encoding !== "string" || /^(utf-?8)?$/i.test(encoding);
-}
-
-/** The decoder of base64 accepts both alphabets. */
-function decodable<T>(encoding: T): T | "base64" {
-  return encoding === "base64url" ? "base64" : encoding;
-}
 
 /** unenv's methods refuse other views of bytes. */
 function asBuffer(bytes: Uint8Array): Uint8Array {
   return bytes instanceof Uint8Array && !(bytes instanceof Buffer) ? Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length) : bytes;
 }
 
-/** Nothing unless the text is well formed. Node.js accepts more. */
-function decodeStrictly(text: string, encoding: unknown): Uint8Array | undefined {
-  const codecs = Uint8Array as unknown as { fromHex(text: string): Uint8Array; fromBase64(text: string, options: object): Uint8Array };
-  try {
-    return encoding === "hex" ? codecs.fromHex(text) : decodable(encoding) === "base64" ? codecs.fromBase64(text, { alphabet: encoding }) : undefined;
-  } catch {
-    return undefined;
+function search(bytes: Uint8Array, value: unknown, offset: unknown, name: unknown, step: 1 | -1): number {
+  if (typeof offset === "string") [offset, name] = [undefined, offset];
+  const given = Math.trunc(Number(offset));
+  let start = Number.isNaN(given) ? (step > 0 ? 0 : bytes.length) : given < 0 ? given + bytes.length : given;
+  const wanted = typeof value === "string" ? encode(value, encodingOf(name)) : typeof value === "number" ? Uint8Array.of(value) : value;
+  if (!(wanted instanceof Uint8Array)) throw invalidArgType("value", ["number", "string", "Buffer", "Uint8Array"], value);
+  if (wanted.length === 0) return Math.min(Math.max(start, 0), bytes.length);
+  const unit = name && typeof value !== "number" && findEncoding(name) === "utf16le" ? 2 : 1;
+  const find = step > 0 ? indexOf : lastIndexOf;
+  if (step > 0 && start < 0) start = 0;
+  for (let at = start; wanted.length >= unit && at >= 0 && (at = find.call(bytes, wanted[0], at)) >= 0; at += step) {
+    let length = 1;
+    while (length < wanted.length && bytes[at + length] === wanted[length]) length++;
+    if (length === wanted.length && at % unit === 0) return at;
   }
+  return -1;
+}
+
+function indexFrom(value: unknown, name: string): number {
+  const index = Math.min(Math.floor(Number(value)) || 0, Number.MAX_SAFE_INTEGER);
+  if (index < 0) validateInteger(index, name, 0);
+  return index;
 }
 
 function isValidUtf8(bytes: Uint8Array): boolean {
@@ -49,52 +58,65 @@ function isValidUtf8(bytes: Uint8Array): boolean {
 
 Object.assign(Buffer, {
   from(value: unknown, encoding?: unknown, length?: number): Buffer {
-    const bytes = typeof value === "string" ? (isUtf8(encoding) ? encoder.encode(value) : decodeStrictly(value, encoding)) : value instanceof Uint8Array && new Uint8Array(value);
+    const bytes = typeof value === "string" ? encode(value, typeof encoding === "string" ? encodingOf(encoding) : "utf8") : value instanceof Uint8Array && new Uint8Array(value);
     if (bytes) return Object.setPrototypeOf(bytes, Buffer.prototype) as Buffer;
-    return Reflect.apply(from, Buffer, [value, decodable(encoding), length]) as Buffer;
+    return Reflect.apply(from, Buffer, [value, encoding, length]) as Buffer;
   },
-  byteLength: (value: string, encoding?: BufferEncoding): number =>
-    typeof value === "string" && isUtf8(encoding) ? encoder.encode(value).length : byteLength(value, decodable(encoding)),
-  isEncoding: (encoding: string): boolean => isEncoding(decodable(encoding)),
+  of: (...bytes: number[]): Buffer => Buffer.from(bytes),
+  byteLength(value: string, name = "utf8"): number {
+    const encoding = findEncoding(name) ?? "utf8";
+    if (typeof value !== "string") return byteLength(value);
+    if (encoding === "utf8") return encode(value, encoding).length;
+    return encoding.startsWith("base64") ? Math.floor((value.length - (value.endsWith("==") ? 2 : Number(value.endsWith("=")))) * 0.75) : byteLength(value, encoding);
+  },
+  isEncoding: (name: unknown): boolean => typeof name === "string" && findEncoding(name) !== undefined,
 });
 
 Object.assign(Buffer.prototype as Buffer, {
-  toString(this: Buffer, encoding?: BufferEncoding, start = 0, end = this.length): string {
+  toString(this: Buffer, name?: string, start = 0, end = this.length): string {
+    const encoding = encodingOf(name);
     const part = this.subarray(Math.max(start, 0), Math.max(end, 0)) as Buffer & Codecs;
     if (encoding === "base64" || encoding === "base64url") return part.toBase64({ alphabet: encoding, omitPadding: encoding === "base64url" });
     if (encoding === "hex") return part.toHex();
-    return isUtf8(encoding) ? decoder.decode(part) : toString.call(part, encoding);
+    return encoding === "utf8" ? decoder.decode(part) : toString.call(part, encoding);
   },
-  /** Unlike unenv's, this accepts a Uint8Array. */
-  indexOf(this: Uint8Array, value: string | number | Uint8Array, offset?: number | BufferEncoding, encoding?: BufferEncoding): number {
-    if (typeof offset === "string") [offset, encoding] = [0, offset];
-    if (typeof value === "number") return find.call(this, value & 255, offset);
-    const wanted = typeof value === "string" ? Buffer.from(value, encoding) : value;
-    if (wanted.length === 0) return this.length - this.subarray(offset).length;
-    for (let at = find.call(this, wanted[0], offset); at >= 0; at = find.call(this, wanted[0], at + 1)) {
-      let length = 1;
-      while (length < wanted.length && this[at + length] === wanted[length]) length++;
-      if (length === wanted.length) return at;
-    }
-    return -1;
+  indexOf(this: Uint8Array, value: unknown, offset?: unknown, encoding?: string): number {
+    return typeof value === "number" && typeof offset !== "string" ? indexOf.call(this, value & 255, offset as number) : search(this, value, offset, encoding, 1);
   },
-  write(this: Buffer, text: string, ...rest: unknown[]): number {
-    const offset = typeof rest[0] === "number" ? rest[0] : 0;
-    if (typeof text !== "string" || !rest.every(isUtf8) || !(offset >= 0 && offset <= this.length)) return Reflect.apply(write, this, [text, ...rest.map(decodable)]) as number;
-    const bytes = encoder.encode(text);
-    let size = Math.min(bytes.length, this.length - offset, typeof rest[1] === "number" ? Math.max(rest[1], 0) : Infinity);
+  lastIndexOf(this: Uint8Array, value: unknown, offset?: unknown, encoding?: string): number {
+    return search(this, value, offset, encoding, -1);
+  },
+  write(this: Buffer, text: string, offset: number | string = 0, length?: number | string, name?: string): number {
+    if (typeof offset === "string" && length === undefined) [offset, name] = [0, offset];
+    else if (typeof length === "string") [length, name] = [undefined, length];
+    if (typeof text !== "string") throw invalidArgType("string", "string", text);
+    validateInteger(offset, "offset", 0, this.length);
+    if (length !== undefined) validateInteger(length, "length", 0);
+    const encoding = encodingOf(name);
+    const bytes = encode(text, encoding);
+    let size = Math.min(bytes.length, this.length - (offset as number), (length as number | undefined) ?? Infinity);
     // No part of a character is written.
-    while (bytes[size] >> 6 === 2) size--;
-    this.set(size < bytes.length ? bytes.subarray(0, size) : bytes, offset);
+    if (encoding === "utf8") while (bytes[size] >> 6 === 2) size--;
+    if (encoding === "utf16le") size &= ~1;
+    this.set(size < bytes.length ? bytes.subarray(0, size) : bytes, offset as number);
     return size;
   },
-  copy(this: Buffer, target: Uint8Array, offset?: number, start?: number, end?: number): number {
-    return copy.call(this, asBuffer(target), offset, start, end);
+  copy(this: Buffer, target: ArrayBufferView, targetStart = 0, sourceStart = 0, sourceEnd = this.length): number {
+    if (!ArrayBuffer.isView(target)) throw invalidArgType("target", ["Buffer", "Uint8Array"], target);
+    const offset = indexFrom(targetStart, "targetStart");
+    const start = indexFrom(sourceStart, "sourceStart");
+    if (start > this.length) validateInteger(start, "sourceStart", 0, this.length);
+    const size = Math.min(indexFrom(sourceEnd, "sourceEnd") - start, this.length - start, target.byteLength - offset);
+    if (size <= 0) return 0;
+    new Uint8Array(target.buffer, target.byteOffset + offset).set(new Uint8Array(this.buffer, this.byteOffset + start, size));
+    return size;
   },
   equals(this: Buffer, other: Uint8Array): boolean {
     return equals.call(this, asBuffer(other));
   },
 });
+Buffer.prototype.toLocaleString = Buffer.prototype.toString;
+for (const name of Object.keys(Buffer.prototype)) if (name.includes("BigUInt")) Buffer.prototype[name.replace("UInt", "Uint")] = Buffer.prototype[name];
 
 // unenv computes these bit by bit.
 for (const [kind, type, size] of [["Float", "Float32", 4], ["Double", "Float64", 8]] as const) {
@@ -109,7 +131,7 @@ for (const [kind, type, size] of [["Float", "Float32", 4], ["Double", "Float64",
 }
 
 // Parsers such as busboy call these internal methods.
-for (const encoding of ["ascii", "base64", "hex", "latin1", "ucs2", "utf8"] as const) {
+for (const encoding of ["ascii", "base64", "base64url", "hex", "latin1", "ucs2", "utf8"] as const) {
   Buffer.prototype[`${encoding}Slice`] = function (this: Buffer, start?: number, end?: number): string {
     return this.toString(encoding, start, end);
   };
@@ -118,4 +140,4 @@ for (const encoding of ["ascii", "base64", "hex", "latin1", "ucs2", "utf8"] as c
   };
 }
 
-export default { ...buffer, File, isUtf8: isValidUtf8, isAscii: (bytes: Uint8Array) => new Uint8Array(bytes).every((byte) => byte < 128), constants: { MAX_LENGTH: buffer.kMaxLength, MAX_STRING_LENGTH: 2 ** 30 - 2 } };
+export default { ...buffer, File, kStringMaxLength: STRING_LENGTH_MAX, isUtf8: isValidUtf8, isAscii: (bytes: Uint8Array) => new Uint8Array(bytes).every((byte) => byte < 128), constants: { MAX_LENGTH: buffer.kMaxLength, MAX_STRING_LENGTH: STRING_LENGTH_MAX } };

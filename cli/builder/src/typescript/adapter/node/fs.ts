@@ -2,11 +2,15 @@
 
 import { EventEmitter } from "node:events";
 import * as constants from "unenv/node/internal/fs/constants";
-import { fileCalls, type Given, optionsOf } from "./fs/descriptors.ts";
-import { exists, invalidArgument, type Path, systemError } from "./fs/mounts.ts";
+import { later } from "#mode/files.ts";
+import { copyCalls } from "./fs/copies.ts";
+import { fileCalls, type Given, optionsOf, throwIfAborted } from "./fs/descriptors.ts";
+import { systemError } from "./fs/errors.ts";
+import { exists, invalidArgument, type Path } from "./fs/mounts.ts";
 import { pathCalls } from "./fs/paths.ts";
 import { Dirent, Stats } from "./fs/stats.ts";
 import { ReadStream, WriteStream } from "./fs/streams.ts";
+import { unixCalls } from "./fs/unix.ts";
 import { missingMembers } from "./missing.ts";
 
 type Call = (...args: unknown[]) => unknown;
@@ -14,13 +18,16 @@ type Call = (...args: unknown[]) => unknown;
 const PROMISIFIED = Symbol.for("nodejs.util.promisify.custom");
 /** These calls also return their data. */
 const RESULTS: Record<string, [count: string, data: string] | undefined> = { read: ["bytesRead", "buffer"], readv: ["bytesRead", "buffers"], write: ["bytesWritten", "buffer"], writev: ["bytesWritten", "buffers"] };
+/** The position of the options, for the calls that a signal can abort. */
+const ABORTABLE: Record<string, number> = { readFile: 1, writeFile: 2, appendFile: 2 };
 const HANDLE_METHODS = "read readv write writev readFile writeFile appendFile fstat ftruncate futimes fsync fdatasync fchmod fchown".split(" ");
 
 const calls = {
   ...fileCalls,
   ...pathCalls,
-  ...missingMembers("fs", "chmod fchmod chown fchown lchown", "WASI has no permissions or owners"),
-  ...missingMembers("fs", "glob lutimes statfs"),
+  ...copyCalls,
+  ...unixCalls,
+  ...missingMembers("fs", "glob"),
 } as unknown as Record<string, Call>;
 
 /** The buffer of an asynchronous `read` is optional. */
@@ -28,25 +35,46 @@ function withBuffer(name: string, args: unknown[]): unknown[] {
   return name === "read" && !ArrayBuffer.isView(args[1]) && args.length <= 2 ? [args[0], (args[1] as { buffer?: Buffer } | undefined)?.buffer ?? Buffer.alloc(16_384), args[1]] : args;
 }
 
+/** Makes the call at once, and reports its result later. Throws for an invalid argument. */
+function start(name: string, args: unknown[], succeed: Call, fail: Call): void {
+  const options = args[ABORTABLE[name]] as Given | undefined;
+  const report = (result: unknown): unknown => {
+    try {
+      if (options) throwIfAborted(options);
+    } catch (error) {
+      return fail(error);
+    }
+    return succeed(result);
+  };
+  try {
+    if (options) throwIfAborted(options);
+    later(report, calls[name](...args));
+  } catch (error) {
+    if (error instanceof TypeError || error instanceof RangeError) throw error;
+    later(() => fail(error));
+  }
+}
+
 function withCallback(name: string): Call {
   return (...given) => {
+    while (given.length > 1 && given.at(-1) === undefined) given.pop();
     const done = (name === "close" && given.length === 1 ? () => {} : given.pop()) as Call;
     if (typeof done !== "function") throw invalidArgument("cb", "of type function");
     const args = withBuffer(name, given);
-    try {
-      const result = calls[name](...args);
-      process.nextTick(done, null, ...(RESULTS[name] ? [result, args[1]] : result === undefined ? [] : [result]));
-    } catch (error) {
-      if (error instanceof TypeError || error instanceof RangeError) throw error;
-      process.nextTick(done, error);
-    }
+    start(name, args, (result) => done(null, ...(RESULTS[name] ? [result, args[1]] : result === undefined ? [] : [result])), done);
   };
 }
 
 async function writeParts(target: unknown, parts: AsyncIterable<unknown>, given: Given, flag: string): Promise<void> {
-  const fd = typeof target === "number" ? target : fileCalls.open(target as Path, optionsOf(given).flag ?? flag);
+  const options = optionsOf(given);
+  throwIfAborted(options);
+  const fd = typeof target === "number" ? target : fileCalls.open(target as Path, options.flag ?? flag, options.mode);
   try {
-    for await (const part of parts) fileCalls.writeFile(fd, part, given);
+    for await (const part of parts) {
+      throwIfAborted(options);
+      fileCalls.writeFile(fd, part, options);
+    }
+    throwIfAborted(options);
   } finally {
     if (fd !== target) fileCalls.close(fd);
   }
@@ -59,7 +87,7 @@ function withPromise(name: string): Call {
     const [fields, data] = [RESULTS[name], args[1]];
     const hasParts = /^(write|append)File$/.test(name) && data instanceof Object && !ArrayBuffer.isView(data) && (Symbol.asyncIterator in data || Symbol.iterator in data);
     if (hasParts) return writeParts(args[0], data as AsyncIterable<unknown>, args[2] as Given, name[0]);
-    const result = calls[name](...args);
+    const result = await new Promise((resolve, reject) => start(name, args, resolve, reject));
     return fields ? { [fields[0]]: result, [fields[1]]: data } : result;
   };
 }
@@ -94,7 +122,7 @@ class FileHandle extends EventEmitter {
 }
 
 const watching = missingMembers("fs", "watch watchFile unwatchFile", "WASI does not report changes");
-const promises: Record<string, unknown> = { constants: { ...constants }, watch: watching.watch, open: async (path: Path, flags?: string) => new FileHandle(fileCalls.open(path, flags)) };
+const promises: Record<string, unknown> = { constants: { ...constants }, watch: watching.watch, open: async (...args: unknown[]) => new FileHandle((await withPromise("open")(...args)) as number) };
 const fs: Record<string, unknown> = {
   ...watching,
   ...Object.fromEntries(Object.entries(constants).filter(([name]) => name.endsWith("_OK"))),
@@ -107,7 +135,7 @@ const fs: Record<string, unknown> = {
   createReadStream: ReadStream.bind(undefined),
   createWriteStream: WriteStream.bind(undefined),
   existsSync: exists,
-  exists: Object.assign((path: Path, done: Call) => process.nextTick(done, exists(path)), { [PROMISIFIED]: async (path: Path) => exists(path) }),
+  exists: Object.assign((path: Path, done: Call) => later(done, exists(path)), { [PROMISIFIED]: (path: Path) => new Promise((resolve) => later(resolve, exists(path))) }),
   openAsBlob: async (path: Path, options?: BlobPropertyBag) => new Blob([fileCalls.readFile(path) as BlobPart], options),
 };
 for (const [name, call] of Object.entries(calls)) {

@@ -7,8 +7,9 @@ import { nextTick, now } from "#mode/loop.ts";
 const VERSION = "22.14.0";
 
 function output(fd: number, level: "log" | "error"): object {
+  const decoder = new TextDecoder();
   const write = (chunk: string | Uint8Array, ...rest: unknown[]): boolean => {
-    console[level]((typeof chunk === "string" ? chunk : new TextDecoder().decode(chunk)).replace(/\n$/, ""));
+    console[level]((typeof chunk === "string" ? chunk : decoder.decode(chunk, { stream: true })).replace(/\n$/, ""));
     const done = rest.at(-1);
     if (typeof done === "function") process.nextTick(done as () => void);
     return true;
@@ -18,7 +19,7 @@ function output(fd: number, level: "log" | "error"): object {
 
 function hrtime([seconds, nanoseconds] = [0, 0]): [number, number] {
   const elapsed = Math.round(now() * 1e6) - seconds * 1e9 - nanoseconds;
-  return [Math.floor(elapsed / 1e9), elapsed % 1e9];
+  return [Math.floor(elapsed / 1e9), ((elapsed % 1e9) + 1e9) % 1e9];
 }
 
 const process = Object.assign(new EventEmitter(), {

@@ -13,4 +13,7 @@ Object.assign(Stream.Readable, {
   },
 });
 
+// Otherwise the callbacks of buffered writes are never called.
+Object.assign(Stream.Duplex.prototype, { destroy: Stream.Writable.prototype.destroy });
+
 export default Stream;

@@ -3,6 +3,7 @@
 import { resolve } from "node:path";
 import { codedError } from "../node/http-message.ts";
 import { missing } from "../node/missing.ts";
+import { needHost } from "../runtime/snapshot.ts";
 import { describe, factoryOf, findByPath, findInPackages, names, pathOf } from "./catalogue.ts";
 import { copyExport, createNamespace, defineGetter, defineValue, fillNamespace, type Namespace } from "./namespace.ts";
 import { expandPattern } from "./patterns.ts";
@@ -26,6 +27,11 @@ const extensions = Object.fromEntries([".js", ".json", ".ts"].map((name) => [nam
 /** `require.cache` */
 const cache = new Proxy({}, {
   get: (_, path) => instances.get(findByPath(String(path)) ?? "")?.commonJs,
+  ownKeys: () => (needHost("the list of modules"), [...new Set([...instances.keys()].filter((id) => !isBuiltin(id)).map(pathOf))]),
+  getOwnPropertyDescriptor(_, path) {
+    const value = instances.get(findByPath(String(path)) ?? "")?.commonJs;
+    return value && { value, writable: true, enumerable: true, configurable: true };
+  },
   deleteProperty: (_, path) => (instances.delete(findByPath(String(path)) ?? ""), true),
 });
 

@@ -9,6 +9,7 @@ import { getTerminalStderr } from "wasi:cli/terminal-stderr@0.2.12";
 import { getTerminalStdin } from "wasi:cli/terminal-stdin@0.2.12";
 import { getTerminalStdout } from "wasi:cli/terminal-stdout@0.2.12";
 import type { InputStream, OutputStream } from "wasi:io/streams@0.2.12";
+import { cursor } from "../node/cursor.ts";
 import { build, needHost } from "../runtime/snapshot.ts";
 import { whenReady } from "./loop.ts";
 import { Handle, Immediate } from "./timers.ts";
@@ -118,22 +119,12 @@ export class WriteStream extends Writable {
   hasColors(count = 16): boolean {
     return count <= 2 ** this.getColorDepth();
   }
+}
 
-  clearLine(direction: number): boolean {
-    return this.write(`\x1b[${direction < 0 ? 1 : direction > 0 ? 0 : 2}K`);
-  }
-
-  clearScreenDown(): boolean {
-    return this.write("\x1b[0J");
-  }
-
-  cursorTo(column: number, row?: number): boolean {
-    return this.write(typeof row === "number" ? `\x1b[${row + 1};${column + 1}H` : `\x1b[${column + 1}G`);
-  }
-
-  moveCursor(right: number, down: number): boolean {
-    return this.write((right ? `\x1b[${Math.abs(right)}${right < 0 ? "D" : "C"}` : "") + (down ? `\x1b[${Math.abs(down)}${down < 0 ? "A" : "B"}` : ""));
-  }
+for (const [name, control] of Object.entries(cursor)) {
+  Reflect.set(WriteStream.prototype, name, function (this: WriteStream, ...args: unknown[]): boolean {
+    return control(this, ...args);
+  });
 }
 
 export const [stdin, stdout, stderr] = [new ReadStream(), new WriteStream(1), new WriteStream(2)];

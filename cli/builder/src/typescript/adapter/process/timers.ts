@@ -66,6 +66,11 @@ abstract class Scheduled extends Handle {
     this._args = args;
   }
 
+  /** Packages read this internal field of Node.js. */
+  get _destroyed(): boolean {
+    return !this._isActive;
+  }
+
   close(): this {
     this._callback = undefined;
     return this._update(false);

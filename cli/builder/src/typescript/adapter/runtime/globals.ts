@@ -12,6 +12,7 @@ import { engineTask, now } from "#mode/loop.ts";
 import { once, Request, Response, toStream } from "./messages.ts";
 import "./random.ts";
 import { build } from "./snapshot.ts";
+import { TextDecoderStream, TextEncoderStream } from "./streams.ts";
 
 type Callback = (...args: unknown[]) => unknown;
 
@@ -24,33 +25,6 @@ for (const level of ["log", "info", "debug", "warn", "error"] as const) {
     if (build.isRunning) build.output.push(text);
     else write(text);
   };
-}
-
-/** A stream of text from a stream of bytes. */
-class TextDecoderStream {
-  readonly readable: ReadableStream<string>;
-  readonly writable: WritableStream<Uint8Array>;
-
-  constructor(label?: string, options?: TextDecoderOptions) {
-    const decoder = new TextDecoder(label, options);
-    const put = (text: string, controller: TransformStreamDefaultController<string>): void => void (text && controller.enqueue(text));
-    ({ readable: this.readable, writable: this.writable } = new TransformStream<Uint8Array, string>({
-      transform: (bytes, controller) => put(decoder.decode(bytes, { stream: true }), controller),
-      flush: (controller) => put(decoder.decode(), controller),
-    }));
-  }
-}
-
-class TextEncoderStream {
-  readonly readable: ReadableStream<Uint8Array>;
-  readonly writable: WritableStream<string>;
-
-  constructor() {
-    const encoder = new TextEncoder();
-    ({ readable: this.readable, writable: this.writable } = new TransformStream<string, Uint8Array>({
-      transform: (text, controller) => controller.enqueue(encoder.encode(text)),
-    }));
-  }
 }
 
 export function defineGlobals(values: object): void {
@@ -106,26 +80,5 @@ for (const name of ["arrayBuffer", "bytes", "text"] as const) {
 Object.assign(Blob.prototype, {
   stream(this: Blob): ReadableStream<Uint8Array> {
     return toStream(once(() => this.arrayBuffer()));
-  },
-});
-
-async function* values(this: ReadableStream<unknown>): AsyncGenerator<unknown> {
-  const reader = this.getReader();
-  try {
-    for (let next = await reader.read(); !next.done; next = await reader.read()) yield next.value;
-  } finally {
-    await reader.cancel();
-    reader.releaseLock();
-  }
-}
-Object.assign(ReadableStream.prototype, { values, [Symbol.asyncIterator]: values });
-
-Object.assign(ReadableStream, {
-  from(source: Iterable<unknown> | AsyncIterable<unknown>): ReadableStream<unknown> {
-    const items = (async function* () {
-      yield* source;
-    })();
-    const pull = (controller: ReadableStreamDefaultController): Promise<void> => items.next().then(({ done, value }) => (done ? controller.close() : controller.enqueue(value)));
-    return new ReadableStream({ pull, cancel: async () => void (await items.return()) }, { highWaterMark: 0 });
   },
 });

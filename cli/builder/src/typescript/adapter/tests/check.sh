@@ -7,7 +7,9 @@ adapter=$root/cli/builder/src/typescript/adapter
 template=$root/cli/builder/src/typescript/template
 export EUSTON_CACHE="${EUSTON_CACHE:-$root/target/tools/frameworks/typescript/cache}"
 export npm_config_cache="$root/target/tools/frameworks/typescript/npm" npm_config_update_notifier=false
-{ head -n 1 "$adapter/process/process.wit" && grep -Ev '^ *(///|$)' "$root/node/sandbox/wit/process.wit"; } | diff "$adapter/process/process.wit" -
+for name in files.wit process.wit; do
+    { head -n 1 "$adapter/process/$name" && grep -Ev '^ *(///|$)' "$root/node/sandbox/wit/$name"; } | diff "$adapter/process/$name" -
+done
 node "$adapter/../components/build.mjs" --check
 # The checks run in a project from the template, so that imports find its packages and the toolchain's.
 project=$root/target/tools/typescript-check

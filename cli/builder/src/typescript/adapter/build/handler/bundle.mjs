@@ -90,7 +90,7 @@ export async function bundle(entry, toolchain, load, hasCrypto = true) {
   const result = await esbuild
     .build({
       stdin: { contents, resolveDir: process.cwd() },
-      plugins: [modePlugin("handler"), plugin(entry, toolchain, { parse: oxc.parseSync, rewritePattern: regexpu.default }, readers, hasCrypto)],
+      plugins: [modePlugin("handler", toolchain), plugin(entry, toolchain, { parse: oxc.parseSync, rewritePattern: regexpu.default }, readers, hasCrypto)],
       bundle: true,
       format: "esm",
       target: "es2023",

@@ -18,9 +18,6 @@ import { PASSWORD_MODULES } from "./passwords.mjs";
 /** @type {Reads} */
 export const NO_READS = { names: [], patterns: [] };
 
-/** jco-std's versions of Node.js's modules, which the adapter imports as `#std/FILE`. The package exports only some of its files. */
-const STANDARD_MODULES = "node_modules/@bytecodealliance/jco-std/dist/wasi/0.2.x/node/24.x.x";
-
 /** The engine always has these bindings. A component imports them only if it needs them, because they change how a pod runs. */
 const SERVER = ["euston:process/server@0.1.0"];
 const SOCKETS = ["euston:process/tls@0.1.0", ...["instance-network", "ip-name-lookup", "network", "tcp", "tcp-create-socket"].map((name) => `wasi:sockets/${name}@0.2.12`)];
@@ -37,8 +34,7 @@ function plugin(toolchain, settings) {
   return {
     name: "euston",
     setup(build) {
-      build.onResolve({ filter: /^#std\// }, ({ path }) => ({ path: join(toolchain, path.replace("#std", STANDARD_MODULES)) }));
-      // Its queue of ticks would run the callbacks of one request in the context of another.
+      // jco-std's queue of ticks would run the callbacks of one request in the context of another.
       build.onLoad({ filter: /\/jco-std\/.*\/stream\/scheduler\.js$/ }, () => ({ contents: 'export { nextTick } from "./process/tasks.ts";', resolveDir: ADAPTER }));
       build.onResolve({ filter: /^[^./#]/ }, ({ path, importer, kind, resolveDir, pluginData }) => {
         if (pluginData === "plain") return undefined;
@@ -76,7 +72,7 @@ async function bundleRuntime(esbuild, toolchain, settings) {
   const { outputFiles, metafile } = await esbuild.build({
     ...RESOLUTION,
     stdin: { contents, resolveDir: ADAPTER },
-    plugins: [modePlugin("process"), plugin(toolchain, settings)],
+    plugins: [modePlugin("process", toolchain), plugin(toolchain, settings)],
     bundle: true,
     format: "esm",
     target: "es2023",

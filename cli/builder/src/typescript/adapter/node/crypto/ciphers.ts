@@ -71,11 +71,9 @@ class CipherStream extends LazyTransform {
   #output(data: Uint8Array, encoding: Encoding, method: "write" | "end"): string | Buffer {
     if (!encoding || encoding === "buffer") return toBuffer(data);
     if (!Buffer.isEncoding(encoding)) fail("ERR_UNKNOWN_ENCODING", `Unknown encoding: ${encoding}`, TypeError);
-    // The package string_decoder does not keep the incomplete groups of base64url.
-    const decoder: StringDecoder & { encoding?: string } = new StringDecoder(encoding === "base64url" ? "base64" : encoding);
+    const decoder: StringDecoder & { encoding?: string } = new StringDecoder(encoding);
     if ((this.#decoder ??= decoder).encoding !== decoder.encoding) throw new Error("Cannot change encoding");
-    const result = this.#decoder[method](toBuffer(data));
-    return encoding === "base64url" ? Buffer.from(result, "base64").toString(encoding) : result;
+    return this.#decoder[method](toBuffer(data));
   }
 
   update(data: unknown, inputEncoding?: Encoding, outputEncoding?: Encoding): string | Buffer {

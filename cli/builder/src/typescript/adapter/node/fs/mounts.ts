@@ -1,66 +1,62 @@
-// Finds the mount that has a path, and gives the host's errors Node.js's form.
+// Finds the mount that has a path.
 
 import { resolve } from "node:path";
+import { invalidArgType } from "#std/errors/core.js";
 import { getDirectories } from "wasi:filesystem/preopens@0.2.12";
 import type { Descriptor } from "wasi:filesystem/types@0.2.12";
 import { absentFiles, build, needHost } from "../../runtime/snapshot.ts";
+import { reasonOf, systemError } from "./errors.ts";
+import { setCreationMode } from "./modes.ts";
 
 export type Path = string | URL | Uint8Array;
 
 export const FOLLOW = { symlinkFollow: true };
-/** The code, Linux's number and the description. */
-const ERRORS: Record<string, [string, number, string] | undefined> = {
-  access: ["EACCES", 13, "permission denied"],
-  "bad-descriptor": ["EBADF", 9, "bad file descriptor"],
-  "cross-device": ["EXDEV", 18, "cross-device link not permitted"],
-  exist: ["EEXIST", 17, "file already exists"],
-  "insufficient-space": ["ENOSPC", 28, "no space left on device"],
-  invalid: ["EINVAL", 22, "invalid argument"],
-  "is-directory": ["EISDIR", 21, "illegal operation on a directory"],
-  loop: ["ELOOP", 40, "too many symbolic links encountered"],
-  "name-too-long": ["ENAMETOOLONG", 36, "name too long"],
-  "no-entry": ["ENOENT", 2, "no such file or directory"],
-  "not-directory": ["ENOTDIR", 20, "not a directory"],
-  "not-empty": ["ENOTEMPTY", 39, "directory not empty"],
-  "not-permitted": ["EPERM", 1, "operation not permitted"],
-  "read-only": ["EROFS", 30, "read-only file system"],
-  "too-many-files": ["EMFILE", 24, "too many open files"],
-};
+export const NULL_FD = 3;
+/** The image has no such files, and their descriptors are always open. */
+export const DEVICES = new Map<Path, number>([["/dev/stdout", 1], ["/dev/stderr", 2], ["/dev/null", NULL_FD]]);
 /** The start of a path in an installed package. The image has those files in /packages; see `imagePath` in build/sources.mjs. */
 const PACKAGES = /^(\/app(\/.*?)??)?\/node_modules\//;
+/** `process.cwd` is not reliable during `process.chdir`, because graceful-fs caches its result. */
+export const working = { directory: "/app" };
 let mounts: [Descriptor, string][] | undefined;
 
 export function invalidArgument(name: string, expected: string, code = "ERR_INVALID_ARG_TYPE"): TypeError {
   return Object.assign(new TypeError(`The "${name}" argument must be ${expected}`), { code });
 }
 
-export function textOf(path: Path): string {
+export function textOf(path: Path, name = "path"): string {
   if (path instanceof URL && path.protocol !== "file:") throw invalidArgument("path", "a URL of scheme file", "ERR_INVALID_URL_SCHEME");
+  if (path instanceof URL && path.host) throw invalidArgument("path", "a URL without a host", "ERR_INVALID_FILE_URL_HOST");
   if (path instanceof URL && /%2f/i.test(path.pathname)) throw invalidArgument("path", "a URL without encoded / characters", "ERR_INVALID_FILE_URL_PATH");
   const text = path instanceof URL ? decodeURIComponent(path.pathname) : path instanceof Uint8Array ? Buffer.from(path).toString() : path;
-  if (typeof text !== "string") throw invalidArgument("path", "of type string or an instance of Buffer or URL");
+  if (typeof text !== "string") throw invalidArgType(name, ["string", "Buffer", "URL"], path);
+  if (path instanceof Uint8Array && !Buffer.from(text).equals(path)) throw invalidArgument(name, "valid UTF-8", "ERR_INVALID_ARG_VALUE");
   if (text.includes("\0")) throw invalidArgument("path", "without null bytes", "ERR_INVALID_ARG_VALUE");
   return text;
 }
 
-export function systemError(reason: string, syscall: string, path?: string): Error {
-  const [code, number, text] = ERRORS[reason] ?? ["EIO", 5, reason];
-  return Object.assign(new Error(`${code}: ${text}, ${syscall}${path === undefined ? "" : ` '${path}'`}`), { errno: -number, code, syscall }, path !== undefined && { path });
+function mountOf(path: string): [Descriptor, string] | undefined {
+  if (!mounts) {
+    // After any call of euston:files, too many open files cause an error instead of a trap.
+    setCreationMode(0o777);
+    mounts = getDirectories().toSorted(([, a], [, b]) => b.length - a.length);
+  }
+  return mounts.find(([, root]) => root === "/" || `${path}/`.startsWith(`${root}/`));
 }
 
-export function systemCall<T>(syscall: string, path: string | undefined, operation: () => T): T {
-  try {
-    return operation();
-  } catch (error) {
-    const reason = (error as { payload?: string }).payload;
-    throw reason ? systemError(reason, syscall, path) : error;
-  }
+/** The meaning of `..`, and of a final `/` or `.`, depends on the files. The host interprets them unless the path passes through another mount. */
+function unresolved(given: string, root: string): string | undefined {
+  if (!given.includes("..") && !given.endsWith("/") && !given.endsWith("/.")) return undefined;
+  const path = (given.startsWith("/") ? given : `${working.directory}/${given}`).replace(/\/+/g, "/");
+  const children = Array.from(path.matchAll(/\/\.\.(?=\/|$)/g), ({ index }) => resolve("/", path.slice(0, index)));
+  const staysInside = children.every((child) => child !== root && mountOf(child)?.[1] === root);
+  return staysInside && (root === "/" || path.startsWith(`${root}/`)) && !path.includes("/node_modules/") ? path : undefined;
 }
 
 /** Runs an operation in the mount that has the path. */
 export function at<T>(path: Path, syscall: string, operation: (mount: Descriptor, relative: string) => T): T {
   const given = textOf(path);
-  const full = resolve(given);
+  const full = resolve(working.directory, given);
   // A container rarely has these, so a package such as dotenv can stay in the snapshot.
   if (build.isRunning && /^\/app\/(\.env|node_modules\/)/.test(full)) {
     absentFiles.set(full, () => exists(full));
@@ -68,15 +64,20 @@ export function at<T>(path: Path, syscall: string, operation: (mount: Descriptor
   }
   needHost(`the file ${full}`);
   const stored = PACKAGES.test(full) ? full.replace(PACKAGES, "/packages/").replaceAll("node_modules/", "") : full;
-  mounts ??= getDirectories().toSorted(([, a], [, b]) => b.length - a.length);
-  const mount = mounts.find(([, root]) => root === "/" || `${stored}/`.startsWith(`${root}/`));
-  if (!mount || given === "") throw systemError("no-entry", syscall, given);
-  return systemCall(syscall, given, () => operation(mount[0], stored.slice(mount[1].length).replace(/^\//, "") || "."));
+  const found = mountOf(stored);
+  if (!found || given === "") throw systemError("no-entry", syscall, given);
+  const [mount, root] = found;
+  try {
+    return operation(mount, (unresolved(given, root) ?? stored).slice(root.length).replace(/^\//, "") || ".");
+  } catch (error) {
+    const reason = reasonOf(error);
+    throw reason ? systemError(reason === "not-permitted" && !mount.getFlags().mutateDirectory ? "read-only" : reason, syscall, given) : error;
+  }
 }
 
 export function exists(path: Path): boolean {
   try {
-    return Boolean(at(path, "stat", (mount, relative) => mount.statAt(FOLLOW, relative)));
+    return DEVICES.has(path) || Boolean(at(path, "stat", (mount, relative) => mount.statAt(FOLLOW, relative)));
   } catch {
     return false;
   }

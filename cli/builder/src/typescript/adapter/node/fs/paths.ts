@@ -1,21 +1,25 @@
 // The synchronous calls of `node:fs` on names and directories.
 
 import { dirname, join, relative as relativePath, resolve } from "node:path";
-import { notSupported } from "../missing.ts";
-import { type Given, type Options, optionsOf, read, withFile, write } from "./descriptors.ts";
-import { at, exists, FOLLOW, invalidArgument, type Path, systemError, textOf } from "./mounts.ts";
-import { Dirent, type Stats, type Time, toStats, toTimestamp } from "./stats.ts";
+import { validateBoolean, validateInteger } from "#std/internal/validation.js";
+import type { DirectoryEntry, DirectoryEntryStream } from "wasi:filesystem/types@0.2.12";
+import { type Given, type Options, optionsOf } from "./descriptors.ts";
+import { between, hasCode, reasonOf, systemError } from "./errors.ts";
+import { modeOf, setCreationMode } from "./modes.ts";
+import { at, DEVICES, FOLLOW, type Path, textOf, working } from "./mounts.ts";
+import { DEVICE, Dirent, type Stats, statusOf, type Time, toStats, toTimestamp } from "./stats.ts";
 
-const [W_OK, COPYFILE_EXCL] = [2, 1];
-const IF_PRESENT = { throwIfNoEntry: false };
+const [X_OK, W_OK, S_IFDIR] = [1, 2, 0o40000];
+export const IF_PRESENT = { throwIfNoEntry: false };
+/** The host follows only relative links. A link that was made with an absolute target starts with this, and `readlink` restores it. */
+const ABSOLUTE = ".//./";
 
 function describe(syscall: "stat" | "lstat"): (path: Path, options?: Options) => Stats | undefined {
-  const flags = syscall === "stat" ? FOLLOW : {};
   return (path, options) => {
     try {
-      return at(path, syscall, (mount, relative) => toStats(mount.statAt(flags, relative), mount.metadataHashAt(flags, relative), options?.bigint));
+      return toStats(DEVICES.has(path) ? DEVICE : at(path, syscall, (mount, relative) => statusOf(mount, relative, syscall === "stat")), options?.bigint);
     } catch (error) {
-      if (options?.throwIfNoEntry === false && /^(ENOENT|ENOTDIR)$/.test((error as { code: string }).code)) return undefined;
+      if (options?.throwIfNoEntry === false && hasCode(error, "ENOENT", "ENOTDIR")) return undefined;
       throw error;
     }
   };
@@ -28,12 +32,23 @@ function encoded(name: string, given?: Given): string | Buffer {
   return !encoding ? name : String(encoding) === "buffer" ? Buffer.from(name) : Buffer.from(name).toString(encoding);
 }
 
+/** The host reports an error for an entry that another sandbox has just removed. */
+function nextEntry(stream: DirectoryEntryStream): DirectoryEntry | undefined {
+  for (;;) {
+    try {
+      return stream.readDirectoryEntry();
+    } catch (error) {
+      if (reasonOf(error) !== "no-entry") throw error;
+    }
+  }
+}
+
 function entriesOf(path: Path): Dirent[] {
   return at(path, "scandir", (mount, relative) => {
     const directory = mount.openAt(FOLLOW, relative, { directory: true }, { read: true });
     const [stream, entries] = [directory.readDirectory(), [] as Dirent[]];
     try {
-      for (let next = stream.readDirectoryEntry(); next; next = stream.readDirectoryEntry()) entries.push(Object.assign(new Dirent(next.type), { name: next.name, parentPath: textOf(path) }));
+      for (let next = nextEntry(stream); next; next = nextEntry(stream)) entries.push(new Dirent(next.name, next.type, textOf(path)));
     } finally {
       for (const resource of [stream, directory]) resource[Symbol.dispose]();
     }
@@ -44,7 +59,8 @@ function entriesOf(path: Path): Dirent[] {
 function readdir(path: Path, given?: Given): unknown[] {
   const [{ recursive, withFileTypes }, entries] = [optionsOf(given), entriesOf(path)];
   if (recursive) for (const entry of entries) if (entry.isDirectory()) entries.push(...entriesOf(join(entry.parentPath, entry.name)));
-  return withFileTypes ? entries : entries.map(({ name, parentPath }) => encoded(recursive ? relativePath(textOf(path), join(parentPath, name)) : name, given));
+  if (withFileTypes) return entries.map((entry) => Object.assign(entry, { name: encoded(entry.name, given) }));
+  return entries.map(({ name, parentPath }) => encoded(recursive ? relativePath(textOf(path), join(parentPath, name)) : name, given));
 }
 
 function opendir(path: Path, given?: Given): object {
@@ -58,57 +74,80 @@ function opendir(path: Path, given?: Given): object {
 }
 
 /** If it is recursive, returns the first directory that it has created. */
-function mkdir(path: Path, options?: Options): string | undefined {
-  const full = resolve(textOf(path));
-  if (options?.recursive && (full === "/" || stat(path, IF_PRESENT)?.isDirectory())) return undefined;
-  const first = options?.recursive ? ((exists(dirname(full)) ? undefined : mkdir(dirname(full), options)) ?? full) : undefined;
-  at(path, "mkdir", (mount, relative) => mount.createDirectoryAt(relative));
-  return first;
+function mkdir(path: Path, options?: Options | number | string): string | undefined {
+  const { recursive = false, mode: given }: Options = typeof options === "object" ? (options ?? {}) : { mode: options };
+  const mode = modeOf(typeof given === "function" ? 0o777 : (given ?? 0o777));
+  validateBoolean(recursive, "options.recursive");
+  return recursive ? createWithParents(textOf(path), mode) : void createDirectory(path, mode);
+}
+
+function createDirectory(path: Path, mode: number): void {
+  at(path, "mkdir", (mount, relative) => (setCreationMode(mode), mount.createDirectoryAt(relative)));
+}
+
+/** Another sandbox may create the same directories meanwhile. */
+function createWithParents(path: string, mode: number, hasParent = false): string | undefined {
+  try {
+    return createDirectory(path, mode), resolve(path);
+  } catch (error) {
+    if (hasCode(error, "ENOENT") && !hasParent && ![path, "."].includes(dirname(path))) {
+      const [first, own] = [createWithParents(dirname(path), mode), createWithParents(path, mode, true)];
+      return first ?? own;
+    }
+    if (stat(path, IF_PRESENT)?.isDirectory()) return undefined;
+    throw error;
+  }
 }
 
 function rm(path: Path, options?: Options): void {
+  for (const name of ["force", "recursive"]) validateBoolean(options?.[name] ?? false, `options.${name}`);
   const status = lstat(path, { throwIfNoEntry: !options?.force });
   if (!status?.isDirectory()) return status && pathCalls.unlink(path);
   if (!options?.recursive) throw Object.assign(systemError("is-directory", "rm", textOf(path)), { code: "ERR_FS_EISDIR" });
-  for (const { name } of entriesOf(path)) rm(join(textOf(path), name), options);
+  for (const { name } of entriesOf(path)) rm(`${textOf(path)}/${name}`, { recursive: true, force: true });
   pathCalls.rmdir(path);
 }
 
 function readlink(path: Path): string {
-  return at(path, "readlink", (mount, relative) => mount.readlinkAt(relative));
+  const target = at(path, "readlink", (mount, relative) => mount.readlinkAt(relative));
+  return target.startsWith(ABSOLUTE) ? resolve(realpath(dirname(textOf(path))), target) : target;
 }
 
-/** For an absolute path that exists, and so has no cycle of links. */
-function withoutLinks(path: string): string {
-  if (path === "/") return path;
-  const parent = withoutLinks(dirname(path));
-  return lstat(path, IF_PRESENT)?.isSymbolicLink() ? withoutLinks(resolve(parent, readlink(path))) : join(parent, path.slice(path.lastIndexOf("/")));
+function symlink(target: string, path: string): void {
+  const stored = target.startsWith("/") ? ABSOLUTE + relativePath(realpath(dirname(path)), target) : target;
+  at(path, "symlink", (mount, relative) => mount.symlinkAt(stored, relative));
 }
 
-function copyFile(from: Path, to: Path, mode = 0): void {
-  const status = stat(from) as Stats;
-  if (status.isDirectory()) throw systemError("is-directory", "copyfile", textOf(from));
-  if (!(mode & COPYFILE_EXCL) && status.ino === stat(to, IF_PRESENT)?.ino) return;
-  const part = new Uint8Array(65_536);
-  withFile(from, "r", (source) => withFile(to, mode & COPYFILE_EXCL ? "wx" : "w", (target) => {
-    for (let count = read(source, part); count > 0; count = read(source, part)) write(target, part, 0, count);
-  }));
+/** For a path that exists, and so has no cycle of links. The directory has no links. */
+function withoutLinks(directory: string, path: string): string {
+  return path.split("/").reduce((parent, name) => {
+    const child = join(parent, name);
+    return child !== parent && lstat(child, IF_PRESENT)?.isSymbolicLink() ? withoutLinks(parent, readlink(child)) : child;
+  }, path.startsWith("/") ? "/" : directory);
 }
 
-function cp(source: Path, target: Path, options: Options & { filter?: (from: string, to: string) => unknown } = {}): void {
-  const [from, to] = [textOf(source), textOf(target)];
-  const isWanted = !options.filter || options.filter(from, to);
-  if (isWanted instanceof Promise) throw notSupported("an asynchronous filter of fs.cp");
-  if (!isWanted) return;
-  if (`${resolve(to)}/`.startsWith(`${resolve(from)}/`)) throw invalidArgument("dest", "outside the source", "ERR_FS_CP_EINVAL");
-  const status = (options.dereference ? stat : lstat)(from) as Stats;
-  const isTree = options.recursive && status.isDirectory();
-  mkdir(isTree ? to : dirname(to), { recursive: true });
-  if (isTree) return entriesOf(from).forEach(({ name }) => cp(join(from, name), join(to, name), options));
-  if (status.isSymbolicLink()) return pathCalls.symlink(options.verbatimSymlinks ? readlink(from) : resolve(dirname(from), readlink(from)), to);
-  if (options.force === false && !options.errorOnExist && exists(to)) return;
-  copyFile(from, to, options.force === false ? COPYFILE_EXCL : 0);
-  if (options.preserveTimestamps) pathCalls.utimes(to, status.atime, status.mtime);
+function realpath(path: string): string {
+  stat(path || ".");
+  return withoutLinks(working.directory, path);
+}
+
+/** As for root, only execution needs a permission. */
+function access(path: Path, given?: number | null): void {
+  const wanted = given ?? 0;
+  validateInteger(wanted, "mode", 0, 7);
+  if (DEVICES.has(path) && !(wanted & X_OK)) return;
+  at(path, "access", (mount, relative) => {
+    const { mode } = statusOf(mount, relative);
+    if (wanted & W_OK && !mount.getFlags().mutateDirectory) throw systemError("read-only", "access", textOf(path));
+    if (wanted & X_OK && !(mode & (S_IFDIR | 0o111))) throw systemError("access", "access", textOf(path));
+  });
+}
+
+function onPair(syscall: string, operation: (from: string, to: string) => void): (from: Path, to: Path) => void {
+  return (first, second) => {
+    const [from, to] = [textOf(first, "oldPath"), textOf(second, "newPath")];
+    between(syscall, from, to, () => operation(from, to));
+  };
 }
 
 export const pathCalls = {
@@ -118,24 +157,19 @@ export const pathCalls = {
   opendir,
   mkdir,
   rm,
-  copyFile,
-  cp,
-  access: (path: Path, mode = 0): void => at(path, "access", (mount, relative) => {
-    mount.statAt(FOLLOW, relative);
-    if (mode & W_OK && !mount.getFlags().mutateDirectory) throw systemError("read-only", "access", textOf(path));
-  }),
+  access,
   mkdtemp(prefix: Path, given?: Given): string | Buffer {
     const path = textOf(prefix) + Array.from(crypto.getRandomValues(new Uint8Array(6)), (byte) => (byte % 36).toString(36)).join("");
     const result = encoded(path, given);
-    return mkdir(path), result;
+    return createDirectory(path, 0o700), result;
   },
-  realpath: (path: Path, given?: Given): string | Buffer => (stat(path), encoded(withoutLinks(resolve(textOf(path))), given)),
+  realpath: (path: Path, given?: Given): string | Buffer => encoded(realpath(textOf(path)), given),
   readlink: (path: Path, given?: Given): string | Buffer => encoded(readlink(path), given),
-  /** The host follows only relative links. */
-  symlink: (target: Path, path: Path): void => at(path, "symlink", (mount, relative) => mount.symlinkAt(textOf(target).startsWith("/") ? relativePath(dirname(textOf(path)), textOf(target)) || "." : textOf(target), relative)),
-  link: (from: Path, to: Path): void => at(to, "link", (target, name) => at(from, "link", (mount, relative) => mount.linkAt({}, relative, target, name))),
-  rename: (from: Path, to: Path): void => at(to, "rename", (target, name) => at(from, "rename", (mount, relative) => mount.renameAt(relative, target, name))),
+  symlink: onPair("symlink", symlink),
+  link: onPair("link", (from, to) => at(to, "link", (target, name) => at(from, "link", (mount, relative) => mount.linkAt({}, relative, target, name)))),
+  rename: onPair("rename", (from, to) => at(to, "rename", (target, name) => at(from, "rename", (mount, relative) => mount.renameAt(relative, target, name)))),
   unlink: (path: Path): void => at(path, "unlink", (mount, relative) => mount.unlinkFileAt(relative)),
   rmdir: (path: Path, options?: Options): void => (options?.recursive && lstat(path)?.isDirectory() ? rm(path, options) : at(path, "rmdir", (mount, relative) => mount.removeDirectoryAt(relative))),
+  lutimes: (path: Path, atime: Time, mtime: Time): void => at(path, "lutime", (mount, relative) => mount.setTimesAt({}, relative, toTimestamp(atime), toTimestamp(mtime))),
   utimes: (path: Path, atime: Time, mtime: Time): void => at(path, "utime", (mount, relative) => mount.setTimesAt(FOLLOW, relative, toTimestamp(atime), toTimestamp(mtime))),
 };

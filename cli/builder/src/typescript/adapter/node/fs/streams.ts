@@ -1,13 +1,14 @@
 // The streams of `node:fs`. Their constructors are functions, because graceful-fs calls them on its own objects.
 
 import { finished, Readable, Writable } from "node:stream";
+import { later } from "#mode/files.ts";
 import { notSupported } from "../missing.ts";
 import { close, fileCalls, type Given, open, optionsOf, read, write } from "./descriptors.ts";
 import { invalidArgument, type Path, textOf } from "./mounts.ts";
 
 type Done = (error?: Error | null) => void;
-type Handle = { fd: number; close(): Promise<void> };
-type State = { path?: string; fd: number | null; flags: string; pos?: number; _handle?: Handle; _flushes: boolean };
+type Handle = NodeJS.EventEmitter & { fd: number; close(): Promise<void> };
+type State = { path?: string; fd: number | null; flags: string; mode: unknown; pos?: number; _handle?: Handle; _flushes: boolean };
 type Input = Readable & State & { end: number; bytesRead: number };
 type Output = Writable & State & { bytesWritten: number };
 
@@ -21,13 +22,17 @@ function attempt(action: () => unknown, done: Done): void {
 }
 
 function initialize(stream: object, Base: typeof Readable | typeof Writable, path: Path, given: Given | undefined, defaultFlags: string): void {
-  const { fd = null, flags = defaultFlags, start, end, autoClose = true, flush, encoding, highWaterMark = 65_536, emitClose, signal } = optionsOf(given);
+  const { fd = null, flags = defaultFlags, mode = 0o666, start, end, autoClose = true, flush, encoding, highWaterMark = 65_536, emitClose, signal } = optionsOf(given);
   for (const [name, value] of Object.entries({ start, end })) if (value !== undefined && typeof value !== "number") throw invalidArgument(name, "of type number");
   if (!(Number(start ?? 0) >= 0 && Number(start ?? 0) <= Number(end ?? Infinity))) throw Object.assign(new RangeError('The value of "start" is out of range'), { code: "ERR_OUT_OF_RANGE" });
   if (optionsOf(given).fs) throw notSupported("the option fs of a file stream");
   const handle = typeof fd === "object" ? (fd as Handle | null) : null;
-  Object.assign(stream, { path: fd === null ? textOf(path) : undefined, fd: handle?.fd ?? fd, flags, start, pos: start, autoClose, _handle: handle, _flushes: Boolean(flush) });
+  Object.assign(stream, { path: fd === null ? textOf(path) : undefined, fd: handle?.fd ?? fd, flags, mode, start, pos: start, autoClose, _handle: handle, _flushes: Boolean(flush) });
   Reflect.apply(Base, stream, [{ encoding, defaultEncoding: encoding, highWaterMark, emitClose, signal, autoDestroy: autoClose }]);
+  if (!handle) return;
+  const release = (): unknown => (stream as { close(): void }).close();
+  handle.once("close", release);
+  (stream as Input).once("close", () => handle.off("close", release));
 }
 
 export function ReadStream(this: unknown, path: Path, given?: Given): Readable {
@@ -48,7 +53,7 @@ const common = {
   },
   _construct(this: Input, done: Done): void {
     if (this.fd !== null) return done();
-    attempt(() => (this.fd = open(this.path as string, this.flags)), done);
+    attempt(() => (this.fd = open(this.path as string, this.flags, this.mode)), done);
     if (this.fd !== null) process.nextTick(() => (this.emit("open", this.fd), this.emit("ready")));
   },
   _destroy(this: Input, error: Error | null, done: Done): void {
@@ -65,7 +70,7 @@ Object.assign(ReadStream.prototype as object, {
     const bytes = Buffer.alloc(Math.max(Math.min(size, this.end + 1 - (this.pos ?? this.bytesRead)), 0));
     const count = read(this.fd as number, bytes, 0, null, this.pos);
     if (this.pos !== undefined) this.pos += count;
-    process.nextTick(() => ((this.bytesRead += count), this.push(count === 0 ? null : count < bytes.length ? Buffer.from(bytes.subarray(0, count)) : bytes)));
+    later(() => ((this.bytesRead += count), this.push(count === 0 ? null : count < bytes.length ? Buffer.from(bytes.subarray(0, count)) : bytes)));
   },
   close(this: Input, done?: Done): void {
     if (done) finished(this, done);

@@ -212,6 +212,11 @@ export class Socket extends Duplex {
     void new Immediate(() => this.emit("close", Boolean(error)));
   }
 
+  /** WASI cannot reset a connection, so the peer reads the end of the stream. */
+  resetAndDestroy(): this {
+    return this.destroy();
+  }
+
   destroySoon(): void {
     this.end(() => this.destroy());
   }

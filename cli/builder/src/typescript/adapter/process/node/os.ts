@@ -4,6 +4,7 @@ import { memoryBytes } from "euston:engine";
 import { existsSync, readFileSync } from "node:fs";
 import * as constants from "unenv/node/internal/os/constants";
 import { missingMembers } from "../../node/missing.ts";
+import { user } from "../files.ts";
 import { isIP } from "../network/addresses.ts";
 import { activeMilliseconds, idle, memoryLimit } from "../usage.ts";
 
@@ -33,8 +34,11 @@ export default {
   hostname,
   homedir,
   tmpdir: () => (process.env.TMPDIR || process.env.TMP || process.env.TEMP || "/tmp").replace(/(.)\/$/, "$1"),
-  /** As on Windows, which has no user IDs either. */
-  userInfo: () => ({ uid: -1, gid: -1, username: process.env.USER ?? "nobody", homedir: homedir(), shell: null }),
+  userInfo(options?: { encoding?: string }): object {
+    const { uid, gid, name } = user();
+    const encoded = (text: string): string | Buffer => (options?.encoding === "buffer" ? Buffer.from(text) : text);
+    return { uid, gid, username: encoded(name), homedir: encoded(homedir()), shell: null };
+  },
   availableParallelism: () => 1,
   cpus: () => [{ model: "WebAssembly", speed: 0, times: { user: Math.round(activeMilliseconds()), nice: 0, sys: 0, idle: idle.milliseconds, irq: 0 } }],
   totalmem: memoryLimit,

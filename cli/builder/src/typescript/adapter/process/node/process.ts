@@ -3,10 +3,13 @@
 import { memoryBytes } from "euston:engine";
 import { readFileSync, realpathSync, statSync } from "node:fs";
 import { parseEnv } from "node:util";
-import { systemError } from "../../node/fs/mounts.ts";
+import { systemError } from "../../node/fs/errors.ts";
+import { umask } from "../../node/fs/modes.ts";
+import { working } from "../../node/fs/mounts.ts";
 import { missingMembers } from "../../node/missing.ts";
 import { needHost } from "../../runtime/snapshot.ts";
 import { pathOf } from "../catalogue.ts";
+import { user } from "../files.ts";
 import { exit, kill } from "../life.ts";
 import { heapBytes } from "../memory.ts";
 import { instances, loader } from "../modules.ts";
@@ -15,8 +18,6 @@ import { stderr, stdin, stdout } from "../stdio.ts";
 import { activeMilliseconds, memoryLimit, workerIndex } from "../usage.ts";
 
 type Details = { type?: string; code?: string; detail?: string };
-
-let workingDirectory = "/app";
 
 /** The engine does not count buffers separately, so they are only a part of `rss`. */
 function memoryUsage(): NodeJS.MemoryUsage {
@@ -53,11 +54,17 @@ Object.assign(process, missingMembers("process", "binding dlopen resourceUsage")
   loadEnvFile(path = ".env"): void {
     for (const [name, value] of Object.entries(parseEnv(readFileSync(path, "utf8")))) process.env[name] ??= value;
   },
-  cwd: (): string => workingDirectory,
+  umask,
+  getuid: (): number => user().uid,
+  geteuid: (): number => user().uid,
+  getgid: (): number => user().gid,
+  getegid: (): number => user().gid,
+  getgroups: (): number[] => [user().gid],
+  cwd: (): string => working.directory,
   chdir(directory: string): void {
     needHost("process.chdir");
     if (!statSync(directory).isDirectory()) throw systemError("not-directory", "chdir", directory);
-    workingDirectory = realpathSync(directory);
+    working.directory = realpathSync(directory);
   },
 });
 Object.defineProperties(process, {

@@ -3,13 +3,15 @@
 import { EventEmitter } from "node:events";
 import { Readable, type Writable } from "node:stream";
 import { StringDecoder } from "node:string_decoder";
-import { codedError } from "../../node/http-message.ts";
-import { stdin, WriteStream } from "../stdio.ts";
+import type { WriteStream } from "node:tty";
+import { AbortError, codedError } from "#std/errors/core.js";
+import { cursor } from "./cursor.ts";
 
 type Options = { input: Readable; output?: Writable; prompt?: string; terminal?: boolean; signal?: AbortSignal };
 type QuestionOptions = { signal?: AbortSignal };
 
 const QUEUED_LINES_MAX = 1024;
+const { stdin, stdout, stderr } = process;
 
 class Interface extends EventEmitter {
   readonly input: Readable;
@@ -19,6 +21,7 @@ class Interface extends EventEmitter {
   closed = false;
   readonly #decoder = new StringDecoder("utf8");
   #prompt: string;
+  #lines: AsyncIterator<string> | undefined;
   #followsReturn = false;
   #answer: ((line: string) => void) | undefined;
   readonly #onData = (chunk: string | Buffer): void => this.write(chunk);
@@ -35,12 +38,14 @@ class Interface extends EventEmitter {
     this.output = options.output;
     this.terminal = options.terminal ?? Boolean((this.output as WriteStream | undefined)?.isTTY);
     this.#prompt = options.prompt ?? "> ";
+    if (options.signal?.aborted) process.nextTick(() => this.close());
     options.signal?.addEventListener("abort", () => this.close());
     this.input.on("data", this.#onData).on("end", this.#onEnd).on("error", this.#onError).resume();
   }
 
   write(chunk: string | Buffer): void {
     const text = typeof chunk === "string" ? chunk : this.#decoder.write(chunk);
+    if (!text) return;
     const lines = text.slice(Number(this.#followsReturn && text[0] === "\n")).split(/\r\n|[\r\n]/);
     this.#followsReturn = text.endsWith("\r");
     lines[0] = this.line + lines[0];
@@ -62,7 +67,7 @@ class Interface extends EventEmitter {
   #show(text: string): void {
     // Programs hide a password by filtering the echo, which here does not pass through them. Some begin just after the question.
     const hide = (): void => {
-      const isFiltered = !(this.output instanceof WriteStream) || this._writeToOutput !== Interface.prototype._writeToOutput;
+      const isFiltered = (this.output !== stdout && this.output !== stderr) || this._writeToOutput !== Interface.prototype._writeToOutput;
       if (this.terminal && this.input === stdin && !this.closed) stdin.setRawMode(isFiltered);
     };
     hide();
@@ -72,7 +77,7 @@ class Interface extends EventEmitter {
   }
 
   question(query: string, ...rest: unknown[]): unknown {
-    if (this.closed) throw codedError("ERR_USE_AFTER_CLOSE", "readline was closed");
+    if (this.closed) throw codedError(new Error("readline was closed"), "ERR_USE_AFTER_CLOSE");
     const answer = (this.#answer = rest.pop() as () => void);
     (rest[0] as QuestionOptions | undefined)?.signal?.addEventListener("abort", () => this.#answer === answer && (this.#answer = undefined));
     return this.#show(query);
@@ -107,26 +112,26 @@ class Interface extends EventEmitter {
   }
 
   [Symbol.asyncIterator](): AsyncIterator<string> {
+    if (this.#lines) return this.#lines;
     const lines = new Readable({ objectMode: true, highWaterMark: QUEUED_LINES_MAX, read: () => void (this.closed || this.input.resume()) });
     this.on("line", (line) => lines.push(line) || this.input.pause()).on("close", () => lines.push(null)).on("error", (error: Error) => lines.destroy(error));
-    return lines.on("close", () => this.close())[Symbol.asyncIterator]();
+    return (this.#lines = lines.on("close", () => this.close())[Symbol.asyncIterator]());
   }
 }
 
 class PromiseInterface extends Interface {
   override question(query: string, options?: QuestionOptions): Promise<string> {
     return new Promise((resolve, reject) => {
-      options?.signal?.throwIfAborted();
-      options?.signal?.addEventListener("abort", () => reject(options.signal?.reason));
+      const abort = (): void => reject(new AbortError(undefined, { cause: options?.signal?.reason }));
+      if (options?.signal?.aborted) return abort();
+      options?.signal?.addEventListener("abort", abort);
       super.question(query, options, resolve);
     });
   }
 }
 
-const cursor = (["clearLine", "clearScreenDown", "cursorTo", "moveCursor"] as const).map((name) => [name, (stream: Writable, ...args: unknown[]): unknown => Reflect.apply(WriteStream.prototype[name], stream, args)]);
-
 export default {
-  ...(Object.fromEntries(cursor) as object),
+  ...cursor,
   Interface,
   createInterface: (given: Options | Readable, output?: Writable) => new Interface(given, output),
   emitKeypressEvents(): never {
