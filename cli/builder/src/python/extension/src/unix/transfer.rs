@@ -180,15 +180,16 @@ pub unsafe extern "C" fn pwrite(
     report(|| unsafe { write_at(fd, seekable(fd, offset)?, data, length, offset) })
 }
 
-/// With O_APPEND, libc would forget the position of a reader.
+/// libc would move to the end with O_APPEND, and after a failed SEEK_END.
 pub unsafe extern "C" fn lseek(fd: c_int, offset: i64, whence: c_int) -> i64 {
     report(|| {
         let Some(file) = descriptors::file(fd)? else {
             return check(unsafe { libc::lseek(fd, offset, whence) }).or(Err(ESPIPE));
         };
-        let flags = file.flags.replace(0);
+        let (flags, before) = (file.flags.replace(0), file.offset.get());
         let result = check(unsafe { libc::lseek(fd, offset, whence) });
         file.flags.set(flags);
+        file.offset.set(result.unwrap_or(before));
         result
     })
 }
