@@ -20,8 +20,8 @@ type Dialect interface {
 	StoreTime(time.Time) driver.Value
 	// Load converts a stored value. Its declared type is in upper case.
 	Load(value driver.Value, declared string) driver.Value
-	// ColumnType gets the column's value in the current or first row.
-	ColumnType(value driver.Value, declared string) ColumnType
+	// ColumnType gets the column's value in the current row, or in the first before that is read.
+	ColumnType(value driver.Value, declared string, isRead bool) ColumnType
 	Error(code int, message string) error
 }
 

@@ -65,6 +65,7 @@ type rows struct {
 	declared, upper []string
 	// The stored values of the current or first row.
 	current []driver.Value
+	isRead  bool
 }
 
 func (c *Conn) typedRows(s statement, found *result) (driver.Rows, error) {
@@ -84,13 +85,17 @@ func (r *rows) Next(row []driver.Value) error {
 	if err := r.result.Next(r.current); err != nil {
 		return err
 	}
+	r.isRead = true
 	for i := range row {
 		row[i] = r.dialect.Load(r.current[i], r.upper[i])
 	}
 	return nil
 }
 
-func (r *rows) typeOf(i int) ColumnType                 { return r.dialect.ColumnType(r.current[i], r.declared[i]) }
+func (r *rows) typeOf(i int) ColumnType {
+	return r.dialect.ColumnType(r.current[i], r.declared[i], r.isRead)
+}
+
 func (r *rows) ColumnTypeDatabaseTypeName(i int) string { return r.typeOf(i).Name }
 func (r *rows) ColumnTypeScanType(i int) reflect.Type   { return r.typeOf(i).Scan }
 func (r *rows) ColumnTypeLength(i int) (int64, bool) {

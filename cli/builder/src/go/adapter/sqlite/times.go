@@ -20,6 +20,11 @@ func IsTimeType(declared string) bool {
 	return declared == "DATE" || declared == "DATETIME" || declared == "TIMESTAMP"
 }
 
+// ParseInUTC differs from time.Parse in never giving a time the local zone.
+func ParseInUTC(layout, text string) (time.Time, error) {
+	return time.ParseInLocation(layout, text, time.UTC)
+}
+
 // TimeOfText uses the first layout that parse accepts.
 func TimeOfText(text string, layouts []string, parse func(layout, text string) (time.Time, error)) (time.Time, bool) {
 	for _, layout := range layouts {

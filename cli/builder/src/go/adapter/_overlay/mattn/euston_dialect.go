@@ -39,10 +39,6 @@ func (dialect) Bind(parameters []string, earlier int, args []driver.NamedValue) 
 	return bound, nil
 }
 
-func parseInUTC(layout, text string) (time.Time, error) {
-	return time.ParseInLocation(layout, text, time.UTC)
-}
-
 func (d dialect) Load(value driver.Value, declared string) driver.Value {
 	if number, ok := value.(int64); ok && declared == "BOOLEAN" {
 		return number > 0
@@ -56,7 +52,7 @@ func (d dialect) Load(value driver.Value, declared string) driver.Value {
 		moment = sqlite.TimeOfNumber(value).UTC()
 	case string:
 		// The original also gives the zero time for other text.
-		moment, _ = sqlite.TimeOfText(value, SQLiteTimestampFormats, parseInUTC)
+		moment, _ = sqlite.TimeOfText(value, SQLiteTimestampFormats, sqlite.ParseInUTC)
 	default:
 		return value
 	}
@@ -66,7 +62,7 @@ func (d dialect) Load(value driver.Value, declared string) driver.Value {
 	return moment
 }
 
-func (dialect) ColumnType(_ driver.Value, declared string) sqlite.ColumnType {
+func (dialect) ColumnType(_ driver.Value, declared string, _ bool) sqlite.ColumnType {
 	var target any = new(any)
 	switch name := strings.ToUpper(declared); {
 	case strings.Contains(name, "INT"):

@@ -95,14 +95,21 @@ func (d dialect) Load(value driver.Value, declared string) driver.Value {
 		if moment, err := time.Parse("2006-01-02 15:04:05.999999999 -0700 MST", strings.TrimSpace(wall)); err == nil {
 			return moment
 		}
-		if moment, ok := sqlite.TimeOfText(value, timeLayouts, time.Parse); ok {
+		parse := time.Parse
+		if isGlebarez {
+			parse = sqlite.ParseInUTC
+		}
+		if moment, ok := sqlite.TimeOfText(value, timeLayouts, parse); ok {
 			return moment
 		}
 	}
 	return value
 }
 
-func (dialect) ColumnType(value driver.Value, declared string) sqlite.ColumnType {
+func (dialect) ColumnType(value driver.Value, declared string, isRead bool) sqlite.ColumnType {
+	if isGlebarez && !isRead {
+		value = nil
+	}
 	found := sqlite.ColumnType{Name: strings.ToUpper(declared), Scan: reflect.TypeOf(value)}
 	isTime := sqlite.IsTimeType(found.Name) || found.Name == "TIME"
 	switch value.(type) {
