@@ -14,6 +14,13 @@
 #include <pwd.h>
 #define getpwuid_r(uid, entry, buffer, size, result) (*(result) = NULL, 0)
 
+/* libpq refuses a key or password file that other users can read. A sandbox has one user, and a handler cannot change a mode. */
+#include <sys/stat.h>
+#undef S_IRWXG
+#undef S_IRWXO
+#define S_IRWXG 0
+#define S_IRWXO 0
+
 /* A write raises no SIGPIPE, so there is nothing to block. */
 #define sigemptyset(set) 0
 #define sigaddset(set, number) 0
