@@ -118,6 +118,16 @@ function symlink(target: string, path: string): void {
   at(path, "symlink", (mount, relative) => mount.symlinkAt(stored, relative));
 }
 
+function rename(from: string, to: string): void {
+  const target = dirname(from) !== dirname(to) && lstat(from, IF_PRESENT)?.isSymbolicLink() && readlink(from);
+  at(to, "rename", (other, name) => at(from, "rename", (mount, relative) => mount.renameAt(relative, other, name)));
+  // An absolute target is stored relative to the link's directory.
+  if (target && readlink(to) !== target) {
+    pathCalls.unlink(to);
+    symlink(target, to);
+  }
+}
+
 /** For a path that exists, and so has no cycle of links. The directory has no links. */
 function withoutLinks(directory: string, path: string): string {
   return path.split("/").reduce((parent, name) => {
@@ -167,7 +177,7 @@ export const pathCalls = {
   readlink: (path: Path, given?: Given): string | Buffer => encoded(readlink(path), given),
   symlink: onPair("symlink", symlink),
   link: onPair("link", (from, to) => at(to, "link", (target, name) => at(from, "link", (mount, relative) => mount.linkAt({}, relative, target, name)))),
-  rename: onPair("rename", (from, to) => at(to, "rename", (target, name) => at(from, "rename", (mount, relative) => mount.renameAt(relative, target, name)))),
+  rename: onPair("rename", rename),
   unlink: (path: Path): void => at(path, "unlink", (mount, relative) => mount.unlinkFileAt(relative)),
   rmdir: (path: Path, options?: Options): void => (options?.recursive && lstat(path)?.isDirectory() ? rm(path, options) : at(path, "rmdir", (mount, relative) => mount.removeDirectoryAt(relative))),
   lutimes: (path: Path, atime: Time, mtime: Time): void => at(path, "lutime", (mount, relative) => mount.setTimesAt({}, relative, toTimestamp(atime), toTimestamp(mtime))),

@@ -59,7 +59,7 @@ const common = {
   _destroy(this: Input, error: Error | null, done: Done): void {
     const { fd } = this;
     this.fd = null;
-    attempt(() => fd !== null && (this._flushes && fileCalls.fsync(fd), this._handle ? this._handle.close() : close(fd)), (failure) => done(error ?? failure));
+    attempt(() => fd !== null && (this._flushes && fileCalls.fsync(fd), this._handle ? this._handle.close() : close(fd)), (failure) => later(done, error ?? failure));
   },
 };
 
