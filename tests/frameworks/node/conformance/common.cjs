@@ -6,12 +6,39 @@ const { inspect } = require("node:util");
 /** The driver counts a test that exits with this as skipped. */
 const SKIPPED = 77;
 const expectations = [];
+const reported = new Set();
+const { error: print } = console;
+let depth = 0;
+
+/** Fails the test but lets it continue, so that a harmless difference does not hide a wrong result. */
+function report(kind, origin, text) {
+  const place = `${kind} at ${String(origin.stack).match(/(?<=test-[\w.-]+\.js:)\d+/g)?.slice(0, 2)}`;
+  if (!reported.has(place)) print(`${place}: ${text.replace(/\s+/g, " ").slice(0, 300)}`);
+  reported.add(place);
+  process.exitCode = 1;
+}
+
+for (const name of process.argv[1].includes("test-assert") ? [] : ["throws", "rejects", "strictEqual", "deepStrictEqual"]) {
+  const check = assert[name];
+  const fail = (origin, { message }) => report(name.endsWith("Equal") ? "other value" : String(message).startsWith("Missing expected") ? "no error" : "other error", origin, String(message));
+  assert[name] = (...args) => {
+    depth++;
+    try {
+      return check(...args)?.catch(fail.bind(null, new Error()));
+    } catch (error) {
+      if (depth > 1) throw error;
+      fail(new Error(), Object(error));
+    } finally {
+      depth--;
+    }
+  };
+}
 
 process.on("exit", (code) => {
-  const unmet = code === 0 && expectations.find(({ calls, min, max }) => calls < min || calls > max);
-  if (!unmet) return;
-  console.error(`expected ${unmet.min} calls, but got ${unmet.calls}: ${unmet.origin.stack}`);
-  process.exitCode = 1;
+  if (code === SKIPPED) return;
+  const unmet = expectations.find(({ calls, min, max }) => calls < min || calls > max);
+  if (unmet) report("other calls", unmet.origin, `expected ${unmet.min}, but got ${unmet.calls}`);
+  if (reported.size > 0) process.exitCode = 1;
 });
 
 function counted(isExact) {

@@ -20,7 +20,7 @@ const modules = process.argv.length > 4 ? process.argv.slice(4) : MODULES;
 /** Nothing if the command succeeds. @param {string[]} command @returns {Promise<string | undefined>} */
 function failureOf([program, ...args]) {
   const options = { cwd: project, timeout: TEST_MILLISECONDS, killSignal: "SIGKILL", env: { ...process.env, TMPDIR: join(project, ".tmp") } };
-  return new Promise((done) => execFile(program, args, options, (error, _, stderr) => done(error ? stderr.slice(0, 2000) || String(error.code ?? error.signal) : undefined)).stdin.end());
+  return new Promise((done) => execFile(program, args, options, (error, _, stderr) => done(error ? `${stderr.slice(-20_000)}${error.killed ? "timeout" : `exit ${error.code}`}` : undefined)).stdin.end());
 }
 
 /** @param {string} path */
