@@ -22,6 +22,11 @@ ALLOWED = [
         r".*; symlink /.*: \w+ -> EPERM",
         "| Creating a symbolic link with an absolute target | It fails with `EPERM` |",
     ),
+    Allowed(
+        "python node go",
+        r".*; (link .*|rename .*|.*/( .*)?): E[A-Z]+ -> E(NOENT|NOTDIR|ISDIR|LOOP|EXIST|INVAL)",
+        "| A failing `link` or `rename`, or a failing call on a path that ends in `/` | It may have another error code, such as `ENOTDIR` for `EEXIST` |",
+    ),
 ]
 
 

@@ -194,9 +194,11 @@ def sockets(random: Random) -> list[Step]:
 
 SUBJECTS = {subject.__name__: subject for subject in (files, locks, sockets)}
 # The subjects and operations for which a language has no function.
-ABSENT = {"python": [], "node": ["locks", "seek"], "go": ["writev"]}
+ABSENT = {"python": [], "node": ["locks", "seek", "listen"], "go": ["writev"]}
 
 
 def generate(language: str, subject: str, seed: int) -> list[Step]:
     steps = SUBJECTS[subject](Random(f"{subject} {seed}"))
-    return [step for step in steps if step[0].line.split()[0] not in ABSENT[language]]
+    absent = [step for step in steps if step[0].process != OUTSIDE and step[0].line.split()[0] in ABSENT[language]]
+    # The other steps need the connection.
+    return [] if absent and subject == "sockets" else [step for step in steps if step not in absent]

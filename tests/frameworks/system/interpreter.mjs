@@ -8,7 +8,7 @@ import { createInterface } from "node:readline";
 
 const PATTERN = Buffer.from(Array.from({ length: 502 }, (_, index) => index % 251));
 const [files, connections] = [new Map(), new Map()];
-let root, server, accepted;
+let root;
 
 const at = (path) => `${root}/${path}`;
 const octal = (text) => parseInt(text, 8);
@@ -24,7 +24,10 @@ function opened(slots, slot) {
 
 function data(text) {
   const [length, start] = text.split(":").map(Number);
-  return Buffer.alloc(length, PATTERN.subarray(start, start + 251));
+  const bytes = Buffer.alloc(length);
+  // In a pod, `fill` interprets a loop over the bytes.
+  for (let count = PATTERN.copy(bytes, 0, start, start + 251); count < length; count *= 2) bytes.copyWithin(count, 0, count);
+  return bytes;
 }
 
 function describe(status) {
@@ -94,7 +97,6 @@ const operations = {
     for (const slot of files.keys()) operations.close(slot);
     for (const { socket } of connections.values()) socket.destroy();
     connections.clear();
-    if (server?.listening) server.close();
     fs.rmSync(root, { recursive: true, force: true });
   },
   open(slot, path, flags, mode) {
@@ -147,15 +149,6 @@ const operations = {
   writefile: (path, text) => fs.writeFileSync(at(path), data(text)),
   appendfile: (path, text) => fs.promises.appendFile(at(path), data(text)),
 
-  async listen() {
-    server = net.createServer({ allowHalfOpen: true }).listen(0, "127.0.0.1");
-    accepted = once(server, "connection");
-    await once(server, "listening");
-    return server.address().port;
-  },
-  async accept(slot) {
-    connections.set(slot, new Connection(...(await accepted)));
-  },
   async connect(slot, host, port) {
     const socket = net.connect({ host, port: +port, allowHalfOpen: true });
     await once(socket, "connect");
