@@ -64,8 +64,12 @@ pub(crate) async fn open_at(
     let mut created = None;
     if let Some(modes) = modes.filter(|_| creates && !is_refused) {
         let (base, path) = (base.clone(), path.clone());
-        created =
-            run_blocking(move || metadata::create_file(&base, &path, modes.file, reads)).await?;
+        let follows_link =
+            lookup.contains(PathFlags::SYMLINK_FOLLOW) && !open.contains(OpenFlags::EXCLUSIVE);
+        created = run_blocking(move || {
+            metadata::create_file(&base, &path, modes.file, reads, follows_link)
+        })
+        .await?;
     }
     let handle = match created {
         Some(file) => {

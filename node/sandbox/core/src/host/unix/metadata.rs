@@ -90,6 +90,7 @@ pub(in crate::host) fn create_file(
     path: &str,
     mode: u32,
     reads: bool,
+    follows_link: bool,
 ) -> io::Result<Option<File>> {
     let mut options = OpenOptions::new();
     options
@@ -97,7 +98,13 @@ pub(in crate::host) fn create_file(
         .write(true)
         .read(reads)
         .mode(modes::safe(0o666, mode, false));
-    let Ok(file) = base.directory()?.open_with(path, &options) else {
+    let dir = base.directory()?;
+    let mut created = dir.open_with(path, &options);
+    // An exclusive creation fails for a link whose target is missing.
+    if created.is_err() && follows_link && dir.try_exists(path).is_ok_and(|exists| !exists) {
+        created = dir.open_with(path, options.create_new(false).create(true));
+    }
+    let Ok(file) = created else {
         return Ok(None);
     };
     let file = file.into_std();

@@ -194,13 +194,14 @@ fn modes_are_kept_and_change_nothing_outside_a_writable_mount() {
     let base = open(&dir);
     let mode = |path| metadata::stat(&base, path, false).unwrap().mode;
     metadata::create_directory(&base, "closed", 0).unwrap();
+    std::os::unix::fs::symlink("closed/file", dir.path().join("dangling")).unwrap();
     assert!(
-        metadata::create_file(&base, "closed/file", 0o440, false)
+        metadata::create_file(&base, "dangling", 0o440, false, true)
             .unwrap()
             .is_some()
     );
     assert!(
-        metadata::create_file(&base, "closed/file", 0o666, false)
+        metadata::create_file(&base, "closed/file", 0o666, false, true)
             .unwrap()
             .is_none()
     );
