@@ -5,6 +5,7 @@ conda_client.py extract ARCHIVE DIRECTORY
 """
 
 import asyncio
+import os
 import signal
 import sys
 from pathlib import Path
@@ -33,3 +34,5 @@ if __name__ == "__main__":
         download(*sys.argv[2:])
     else:
         extract(*map(Path, sys.argv[2:]))
+    # A thread of py-rattler can crash the process while the interpreter shuts down.
+    os._exit(0)
