@@ -25,7 +25,10 @@ import (
 //go:embed pages/*.html
 var pages embed.FS
 
-var garbage []byte
+var (
+	garbage  []byte
+	lastLink *link
+)
 
 func depth(n int) int {
 	if n == 0 {
@@ -39,6 +42,36 @@ func largeFrame(n int) int {
 	var frame [100_000]byte
 	frame[n] = 1
 	return bytes.IndexByte(frame[:], 1)
+}
+
+type link struct {
+	next  *link
+	value float64
+}
+
+//go:noinline
+func ring() *link {
+	first := &link{value: 1}
+	first.next = &link{first, 2}
+	return first
+}
+
+// spin reports whether its registers, which alone refer to the ring, have survived.
+func spin(stop *atomic.Bool) bool {
+	rounds, sum := 0, 0.0
+	// On Wasm, Load is a call, which is rare here.
+	for at := ring(); rounds%1_000_000 != 0 || !stop.Load(); at = at.next.next {
+		rounds, sum = rounds+1, sum+at.value+at.next.value
+	}
+	return sum == 3*float64(rounds)
+}
+
+// recurse has no loop, and would take years unless it is stopped.
+func recurse(levels int, stop *atomic.Bool) {
+	if levels > 0 && !stop.Load() {
+		recurse(levels-1, stop)
+		recurse(levels-1, stop)
+	}
 }
 
 func init() {
@@ -107,6 +140,20 @@ func init() {
 			time.Now()
 		}
 		say("the timers ran")
+	}
+	checks["preemption-without-calls"] = func(say report) {
+		var stop, stopAgain atomic.Bool
+		time.AfterFunc(time.Millisecond, func() {
+			// This frees and reuses whatever the collector has not found.
+			runtime.GC()
+			for range 100_000 {
+				lastLink = &link{value: -1}
+			}
+			stop.Store(true)
+		})
+		say(spin(&stop))
+		time.AfterFunc(time.Millisecond, func() { stopAgain.Store(true) })
+		recurse(60, &stopAgain)
 	}
 	checks["large-frame-at-preemption"] = func(say report) {
 		grew := make(chan bool)

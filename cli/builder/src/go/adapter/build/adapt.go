@@ -92,7 +92,7 @@ func (a *adaptation) prepare(p *pkg) error {
 	if err != nil {
 		return err
 	}
-	c.cgo = classifyCgo(sources, a.tags())
+	c.cgo = classifyCgo(sources, a.flags.tags())
 	if c.cgo >= stubWithoutCgo && !allowsStub(p) {
 		if c.cgo == requiredCgo {
 			return needsCgo(p)
@@ -105,7 +105,7 @@ func (a *adaptation) prepare(p *pkg) error {
 		arch = "386"
 	}
 	for _, file := range sources {
-		forLinux := file.isForLinux(arch, false, a.tags())
+		forLinux := file.isForLinux(arch, false, a.flags.tags())
 		if forLinux != file.selected {
 			c.differing = append(c.differing, file)
 		}

@@ -3,10 +3,17 @@ package main
 import "encoding/binary"
 
 const (
-	opBlock, opLoop, opIf, opEnd = 0x02, 0x03, 0x04, 0x0b
-	opBr, opBrIf, opBrTable      = 0x0c, 0x0d, 0x0e
-	opLocalGet, opLocalSet       = 0x20, 0x21
-	opI32Const, opI32Eqz         = 0x41, 0x45
+	opUnreachable, opReturn, opCall, opDrop = 0x00, 0x0f, 0x10, 0x1a
+	opBlock, opLoop, opIf, opEnd            = 0x02, 0x03, 0x04, 0x0b
+	opBr, opBrIf, opBrTable                 = 0x0c, 0x0d, 0x0e
+	opLocalGet, opLocalSet, opLocalTee      = 0x20, 0x21, 0x22
+	opGlobalGet, opGlobalSet                = 0x23, 0x24
+	opI32Load, opI32Store                   = 0x28, 0x36
+	opI32Const, opI64Const, opI32WrapI64    = 0x41, 0x42, 0xa7
+	opI32Eqz, opI32Eq                       = 0x45, 0x46
+	opI32Add, opI32Sub, opI32And, opI32ShrU = 0x6a, 0x6b, 0x71, 0x76
+
+	typeI32, typeF64, emptyBlockType = 0x7f, 0x7c, 0x40
 )
 
 // A reader of the binary format returns zeros once it has failed.
@@ -73,6 +80,27 @@ func (r *reader) instruction() instruction {
 func (i instruction) is(op, immediate byte) bool {
 	return len(i) == 2 && i[0] == op && i[1] == immediate
 }
+
+// op returns an instruction whose immediates are indexes, depths or offsets.
+func op(code byte, immediates ...int) instruction {
+	i := instruction{code}
+	for _, n := range immediates {
+		i = binary.AppendUvarint(i, uint64(n))
+	}
+	return i
+}
+
+// constant takes no negative value.
+func constant(code byte, value uint64) instruction {
+	i := instruction{code}
+	for ; value >= 0x40; value >>= 7 {
+		i = append(i, byte(value)|0x80)
+	}
+	return append(i, byte(value))
+}
+
+// index returns the first immediate.
+func (i instruction) index() int { return int((&reader{rest: i[1:]}).number() & (1<<30 - 1)) }
 
 // labels returns the depths to which a branch may go, and nothing for another instruction.
 func (i instruction) labels() (depths []int) {

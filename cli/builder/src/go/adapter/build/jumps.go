@@ -9,52 +9,43 @@ package main
 
 import "slices"
 
-const emptyBlockType = 0x40
+// A dispatch is the start of such a function.
+type dispatch struct {
+	// The positions of the br_table, and of the instruction before the blocks.
+	at, loop int
+	blocks   int
+	// The block that each value of local 0 leaves. The innermost one is 0.
+	table []int
+}
 
-// withDirectJumps rewrites the entries of a code section.
-func withDirectJumps(functions []byte) ([]byte, error) {
-	r, rewritten := reader{rest: functions}, make([]byte, 0, len(functions)+len(functions)/16)
-	var code []instruction
-	for len(r.rest) > 0 {
-		function := r.take(r.number())
-		body := reader{rest: function}
-		for groups := body.number(); groups > 0 && !body.failed; groups-- {
-			body.number()
-			body.take(1)
-		}
-		locals := function[:len(function)-len(body.rest)]
-		for code = code[:0]; len(body.rest) > 0; {
-			code = append(code, body.instruction())
-		}
-		if !body.failed {
-			bypassTable(code)
-			function = slices.Concat(locals, []byte(slices.Concat(code...)))
-		}
-		rewritten = append(append(rewritten, number(uint64(len(function)))...), function...)
+func findDispatch(code []instruction) (d dispatch, found bool) {
+	d.at = slices.IndexFunc(code, func(i instruction) bool { return i[0] == opBrTable })
+	if d.at < 2 || !code[d.at-1].is(opLocalGet, 0) {
+		return d, false
 	}
-	if r.failed {
-		return nil, errMalformed
+	d.table, d.loop = code[d.at].labels(), d.at-2
+	for d.loop > 0 && code[d.loop].is(opBlock, emptyBlockType) {
+		d.loop--
 	}
-	return rewritten, nil
+	d.blocks = d.at - 2 - d.loop
+	return d, len(d.table) > 0 && slices.Max(d.table) < d.blocks
 }
 
 func bypassTable(code []instruction) {
-	at := slices.IndexFunc(code, func(i instruction) bool { return i[0] == opBrTable })
-	if at < 2 || !code[at-1].is(opLocalGet, 0) || len(code[at].labels()) == 0 {
+	d, found := findDispatch(code)
+	if !found {
 		return
 	}
-	table, loop := code[at].labels(), at-2
-	for loop > 0 && code[loop].is(opBlock, emptyBlockType) {
-		loop--
+	if code[d.loop].is(opLoop, emptyBlockType) && !redirectJumps(code[d.at:], d.table, d.blocks) {
+		code[d.loop] = instruction{opBlock, emptyBlockType}
 	}
-	blocks := at - 2 - loop
-	if slices.Max(table) >= blocks {
-		return
-	}
-	if code[loop].is(opLoop, emptyBlockType) && !redirectJumps(code[at:], table, blocks) {
-		code[loop] = instruction{opBlock, emptyBlockType}
-	}
-	code[at-1] = slices.Concat(instruction{opLocalGet, 0, opI32Eqz, opBrIf}, number(uint64(table[0])), code[at-1])
+	code[d.at-1] = slices.Concat(instruction{opLocalGet, 0, opI32Eqz}, op(opBrIf, d.table[0]), code[d.at-1])
+}
+
+// isJump reports whether the code ends with a jump to a constant target, given that it ends with a branch to the loop.
+func isJump(code []instruction) bool {
+	last := len(code) - 1
+	return last >= 2 && code[last][0] == opBr && code[last-1].is(opLocalSet, 0) && code[last-2][0] == opI32Const
 }
 
 // redirectJumps reports whether a branch to the loop remains. The code begins with the br_table.
@@ -62,16 +53,16 @@ func redirectJumps(code []instruction, table []int, blocks int) (loops bool) {
 	// The depth of the loop, and how many of the table's blocks are still open.
 	depth, open := blocks, blocks
 	for i := 1; i < len(code) && depth >= 0; i++ {
-		switch op := code[i][0]; {
-		case op == opBlock || op == opLoop || op == opIf:
+		switch kind := code[i][0]; {
+		case kind == opBlock || kind == opLoop || kind == opIf:
 			depth++
-		case op == opEnd:
+		case kind == opEnd:
 			depth--
 			open = min(open, depth)
 		case slices.Contains(code[i].labels(), depth):
-			if op == opBr && code[i-1].is(opLocalSet, 0) && code[i-2][0] == opI32Const {
+			if isJump(code[:i+1]) {
 				if target := blocks - selectedBy(code[i-2], table); target <= open {
-					code[i] = append(instruction{opBr}, number(uint64(depth-target))...)
+					code[i] = op(opBr, depth-target)
 					continue
 				}
 			}

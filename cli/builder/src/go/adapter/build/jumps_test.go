@@ -8,8 +8,12 @@ import (
 	"testing"
 )
 
-// function returns an entry of the code section, without locals.
-func function(code string) []byte {
+func withDirectJumps(functions []byte) ([]byte, error) {
+	return rewriteFunctions(functions, func(f *function) { bypassTable(f.code) })
+}
+
+// entry returns an entry of the code section, without locals.
+func entry(code string) []byte {
 	body, _ := hex.DecodeString("00" + strings.ReplaceAll(code, " ", ""))
 	return sized(body)
 }
@@ -30,7 +34,7 @@ var jumpCases = map[string][2]string{
 
 func TestOnlyConstantForwardJumpsBecomeDirect(t *testing.T) {
 	for name, pair := range jumpCases {
-		if got, err := withDirectJumps(function(pair[0])); err != nil || !bytes.Equal(got, function(pair[1])) {
+		if got, err := withDirectJumps(entry(pair[0])); err != nil || !bytes.Equal(got, entry(pair[1])) {
 			t.Errorf("%s: %x, %v", name, got, err)
 		}
 	}
@@ -39,7 +43,7 @@ func TestOnlyConstantForwardJumpsBecomeDirect(t *testing.T) {
 func FuzzASecondRewriteChangesNothing(f *testing.F) {
 	random := rand.New(rand.NewPCG(6, 4))
 	for range 500 {
-		damaged := function(jumpCases["forward, within an if"][0])
+		damaged := entry(jumpCases["forward, within an if"][0])
 		damaged[random.IntN(len(damaged))] = byte(random.Uint32() >> (24 + random.IntN(8)))
 		f.Add(damaged)
 	}

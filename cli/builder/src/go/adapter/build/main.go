@@ -53,7 +53,7 @@ func run(o options, args []string) error {
 	if err != nil {
 		return err
 	}
-	return writeModule(core, o.output)
+	return writeModule(core, o.output, tool.flags.omitsNames())
 }
 
 // packagePattern also accepts a directory without "./", which Go would take for an import path.
@@ -64,12 +64,12 @@ func packagePattern(entry string) string {
 	return entry
 }
 
-func writeModule(core, output string) error {
+func writeModule(core, output string, omitNames bool) error {
 	module, err := os.ReadFile(core)
 	if err != nil {
 		return err
 	}
-	if module, err = completeModule(module); err != nil {
+	if module, err = completeModule(module, omitNames); err != nil {
 		return fmt.Errorf("cannot use what Go has built (does GOFLAGS set -buildmode?): %w", err)
 	}
 	if err := os.MkdirAll(filepath.Dir(output), 0o777); err != nil {

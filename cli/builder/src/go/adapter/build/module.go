@@ -16,7 +16,8 @@ var importTypes []byte
 const (
 	moduleHeader = "\x00asm\x01\x00\x00\x00"
 
-	typeSection, importSection, functionSection, exportSection, codeSection = 1, 2, 3, 7, 10
+	customSection, typeSection, importSection, functionSection = 0, 1, 2, 3
+	globalSection, exportSection, codeSection                  = 6, 7, 10
 )
 
 // The host calls this function (old, old size, alignment, size) for each list and string that it returns.
@@ -41,51 +42,112 @@ var allocator = []byte{
 
 var errMalformed = errors.New("it is not a complete Wasm module")
 
-// completeModule shortens jumps, and adds the allocator and the types of the imports. Go imports only functions.
-func completeModule(core []byte) ([]byte, error) {
+type section struct {
+	id byte
+	// A custom section has the length of its name in place of a count.
+	count   uint64
+	entries []byte
+}
+
+// customName returns "" for any other section.
+func (s section) customName() string {
+	if s.id != customSection {
+		return ""
+	}
+	return string((&reader{rest: s.entries}).take(s.count))
+}
+
+type sections []*section
+
+func readSections(core []byte) (all sections, _ error) {
 	rest, ok := bytes.CutPrefix(core, []byte(moduleHeader))
 	if !ok {
 		return nil, errMalformed
 	}
-	module, counts, extended := []byte(moduleHeader), map[byte]uint64{}, 0
-	for sections := (reader{rest: rest}); len(sections.rest) > 0; {
-		id := sections.take(1)[0]
-		body := sections.take(sections.number())
-		entries := reader{rest: body}
-		if counts[id] = entries.number(); entries.failed {
+	for r := (reader{rest: rest}); len(r.rest) > 0; {
+		id := r.take(1)[0]
+		body := reader{rest: r.take(r.number())}
+		count := body.number()
+		if body.failed {
 			return nil, errMalformed
 		}
-		if id == codeSection {
-			var err error
-			if entries.rest, err = withDirectJumps(entries.rest); err != nil {
-				return nil, err
-			}
-		}
-		if entry := allocatorEntry(id, counts); entry != nil {
-			body = slices.Concat(number(counts[id]+1), entries.rest, entry)
-			extended++
-		}
-		module = append(append(module, id), sized(body)...)
+		all = append(all, &section{id, count, body.rest})
 	}
-	if extended != 4 {
-		return nil, errMalformed
+	return all, nil
+}
+
+// find returns an empty section if the module has none such.
+func (all sections) find(id byte, customName string) *section {
+	if at := slices.IndexFunc(all, func(s *section) bool { return s.id == id && s.customName() == customName }); at >= 0 {
+		return all[at]
+	}
+	return new(section)
+}
+
+// add returns the entry's position.
+func (s *section) add(entry []byte) uint64 {
+	s.count, s.entries = s.count+1, slices.Concat(s.entries, entry)
+	return s.count - 1
+}
+
+// completeModule rewrites jumps, and adds the allocator and the types of the imports. Go imports only functions.
+func completeModule(core []byte, omitNames bool) ([]byte, error) {
+	all, err := readSections(core)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range []byte{typeSection, functionSection, globalSection, exportSection, codeSection} {
+		if all.find(id, "").id != id {
+			return nil, errMalformed
+		}
+	}
+	imports, code := all.find(importSection, "").count, all.find(codeSection, "")
+	counter := all.find(globalSection, "").add([]byte{typeI32, 1, opI32Const, 0, opEnd})
+	preemption, err := newPreemption(functionNames(all), code.entries, int(imports), int(counter))
+	if err != nil {
+		return nil, err
+	}
+	code.entries, err = rewriteFunctions(code.entries, func(f *function) {
+		preemption.addTo(f)
+		bypassTable(f.code)
+	})
+	if err != nil {
+		return nil, err
+	}
+	addAllocator(all, imports)
+	module := []byte(moduleHeader)
+	for _, s := range all {
+		if omitNames && s.customName() == "name" {
+			continue
+		}
+		count := number(s.count)
+		module = append(append(module, s.id), number(uint64(len(count)+len(s.entries)))...)
+		module = append(append(module, count...), s.entries...)
 	}
 	return append(module, importTypes[len(moduleHeader):]...), nil
 }
 
-func allocatorEntry(section byte, counts map[byte]uint64) []byte {
-	const function, i32 = 0x60, 0x7f
-	switch section {
-	case typeSection:
-		return []byte{function, 4, i32, i32, i32, i32, 1, i32}
-	case functionSection:
-		return number(counts[typeSection])
-	case exportSection:
-		return slices.Concat(sized([]byte("cabi_import_realloc")), []byte{0}, number(counts[importSection]+counts[functionSection]))
-	case codeSection:
-		return sized(allocator)
+func addAllocator(all sections, imports uint64) {
+	const function = 0x60
+	kind := all.find(typeSection, "").add([]byte{function, 4, typeI32, typeI32, typeI32, typeI32, 1, typeI32})
+	index := imports + all.find(functionSection, "").add(number(kind))
+	all.find(exportSection, "").add(slices.Concat(sized([]byte("cabi_import_realloc")), []byte{0}, number(index)))
+	all.find(codeSection, "").add(sized(allocator))
+}
+
+// functionNames reads the section in which Go's linker has replaced each character but letters, digits and dots by "_".
+func functionNames(all sections) map[int]string {
+	const subsection = 1
+	s, names := all.find(customSection, "name"), map[int]string{}
+	r := reader{rest: s.entries[len(s.customName()):]}
+	if r.number() == subsection {
+		r = reader{rest: r.take(r.number())}
+		for r.number(); len(r.rest) > 0; {
+			index := int(r.number())
+			names[index] = string(r.take(r.number()))
+		}
 	}
-	return nil
+	return names
 }
 
 func number(n uint64) []byte   { return binary.AppendUvarint(nil, n) }

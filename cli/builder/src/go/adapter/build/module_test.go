@@ -6,12 +6,13 @@ import (
 	"testing"
 )
 
-// It has the four sections that the allocator needs, without entries.
-const emptyModule = moduleHeader + "\x01\x01\x00\x03\x01\x00\x07\x01\x00\x0a\x01\x00"
+// It has the sections that the allocator and the counter need, and two empty functions with the runtime's names.
+const emptyModule = moduleHeader + "\x01\x01\x00\x03\x01\x00\x06\x01\x00\x07\x01\x00\x0a\x07\x02\x02\x00\x0b\x02\x00\x0b" +
+	"\x00\x34\x04name\x01\x2d\x02\x00\x13runtime.checkAtJump\x01\x15runtime.suspendAtJump"
 
 func TestOnlyAWholeModuleIsAccepted(t *testing.T) {
 	for length := range len(emptyModule) + 1 {
-		if _, err := completeModule([]byte(emptyModule[:length])); (err == nil) != (length == len(emptyModule)) {
+		if _, err := completeModule([]byte(emptyModule[:length]), false); (err == nil) != (length == len(emptyModule)) {
 			t.Errorf("%d bytes: %v", length, err)
 		}
 	}
@@ -25,8 +26,8 @@ func FuzzACompletedModuleHasWholeSections(f *testing.F) {
 		f.Add(damaged)
 	}
 	f.Fuzz(func(t *testing.T, core []byte) {
-		if module, err := completeModule(core); err == nil {
-			if _, err := completeModule(module); err != nil || !bytes.HasSuffix(module, importTypes[len(moduleHeader):]) {
+		if module, err := completeModule(core, false); err == nil {
+			if _, err := completeModule(module, false); err != nil || !bytes.HasSuffix(module, importTypes[len(moduleHeader):]) {
 				t.Errorf("%x: %v", core, err)
 			}
 		}

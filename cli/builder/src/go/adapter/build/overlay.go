@@ -65,7 +65,7 @@ func (o *overlay) remove(path string) { o.Replace[path] = "" }
 // addTree shows the files below one directory, without tests, in another.
 func (o *overlay) addTree(from, to string) error {
 	return fs.WalkDir(os.DirFS(from), ".", func(name string, _ fs.DirEntry, err error) error {
-		if strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go") {
+		if strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go") || strings.HasSuffix(name, ".s") {
 			o.Replace[filepath.Join(to, name)] = filepath.Join(from, name)
 		}
 		return err

@@ -88,7 +88,7 @@ func (t *toolchain) editableDir(p *pkg) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if other := t.flags["modfile"]; other != "" {
+	if other := t.flags.value("modfile"); other != "" {
 		if manifest, err = filepath.Abs(other); err != nil {
 			return "", err
 		}

@@ -105,18 +105,22 @@ func TestEveryKindOfProjectIsBuiltWithoutChangesToIt(t *testing.T) {
 	}
 }
 
-func TestTheScriptAppliesGOFLAGSOnlyToTheProject(t *testing.T) {
-	enterProject(t, library)
+func TestTheScriptAppliesFlagsOnlyToTheProject(t *testing.T) {
+	enterProject(t, files{"lib.go": "//go:build extra\n\npackage lib\nvar Text = \"from the tag\"", "other.go": "//go:build !extra\n\npackage lib\nvar Text int"})
 	goCommand(t, "mod", "vendor")
 	write(t, ".", files{
 		"own overlay": `{"Replace": {"extra.go": "extra.txt"}}`,
 		"extra.txt":   "//go:build extra && unix\n\npackage main\nvar version string\nfunc init() { println(\"from the overlay\", version) }",
 	})
-	t.Setenv("GOFLAGS", `-mod=vendor -tags=extra '-overlay=own overlay'`)
+	t.Setenv("GOFLAGS", `-mod=vendor -tags=other -ldflags=-X=main.version=overridden '-overlay=own overlay'`)
+	t.Setenv(flagsVariable, `["-tags", "extra", "-ldflags=-s -X 'main.version=from the flags'"]`)
 	t.Setenv("GOOS", "windows")
 	output, err := exec.Command("sh", adapterDir+"/build.sh", "--", ".").CombinedOutput()
-	if module, _ := os.ReadFile(".euston/build/app.wasm"); !bytes.Contains(module, []byte("from the overlay")) {
-		t.Errorf("%v: %s", err, output)
+	module, _ := os.ReadFile(".euston/build/app.wasm")
+	for text, want := range map[string]bool{"from the overlay": true, "from the tag": true, "from the flags": true, "\x04name\x01": false} {
+		if bytes.Contains(module, []byte(text)) != want {
+			t.Errorf("%q: %v: %s", text, err, output)
+		}
 	}
 }
 

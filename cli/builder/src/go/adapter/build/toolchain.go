@@ -6,15 +6,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"strings"
+	"slices"
 )
 
 // A toolchain runs the go command that the project selects, for Wasm and with an overlay.
 type toolchain struct {
-	env   struct{ GOROOT, GOMODCACHE, GOMOD, GOWORK, GOFLAGS, GOVERSION string }
-	flags map[string]string
-	files *overlay
+	env struct{ GOROOT, GOMODCACHE, GOMOD, GOWORK, GOFLAGS, GOVERSION string }
+	// Those of GOFLAGS and then the project's, and the latter alone.
+	flags, projectFlags buildFlags
+	files               *overlay
 }
 
 func newToolchain(work string) (*toolchain, error) {
@@ -28,8 +28,11 @@ func newToolchain(work string) (*toolchain, error) {
 	if err != nil {
 		return nil, fmt.Errorf("go env: %w", err)
 	}
-	t.flags = parseFlags(t.env.GOFLAGS)
-	if own := t.flags["overlay"]; own != "" {
+	if t.projectFlags, err = parseProjectFlags(os.Getenv(flagsVariable)); err != nil {
+		return nil, err
+	}
+	t.flags = append(parseGOFLAGS(t.env.GOFLAGS), t.projectFlags...)
+	if own := t.flags.value("overlay"); own != "" {
 		if err := t.files.include(own); err != nil {
 			return nil, fmt.Errorf("cannot read the overlay in GOFLAGS: %w", err)
 		}
@@ -50,22 +53,6 @@ func (t *toolchain) isCached(path string) bool {
 
 func (t *toolchain) source(name string) string { return filepath.Join(t.env.GOROOT, "src", name) }
 
-var flagPattern = regexp.MustCompile(`"([^"]*)"|'([^']*)'|(\S+)`)
-
-// parseFlags splits GOFLAGS, in which quotes may enclose a whole flag.
-func parseFlags(text string) map[string]string {
-	flags := map[string]string{}
-	for _, match := range flagPattern.FindAllStringSubmatch(text, -1) {
-		name, value, _ := strings.Cut(match[1]+match[2]+match[3], "=")
-		flags[strings.TrimLeft(name, "-")] = value
-	}
-	return flags
-}
-
-func (t *toolchain) tags() []string {
-	return strings.Fields(strings.ReplaceAll(t.flags["tags"], ",", " "))
-}
-
 func (t *toolchain) withOverlay(verb string, args ...string) ([]byte, error) {
 	index, err := t.files.save()
 	if err != nil {
@@ -73,10 +60,10 @@ func (t *toolchain) withOverlay(verb string, args ...string) ([]byte, error) {
 	}
 	// The same source must give the same bytes, or each deployment would replace the pods.
 	flags := []string{verb, "-overlay", index, "-trimpath"}
-	if _, chosen := t.flags["buildvcs"]; !chosen {
+	if t.flags.value("buildvcs") == "" {
 		flags = append(flags, "-buildvcs=false")
 	}
-	return t.run(append(flags, args...)...)
+	return t.run(slices.Concat(flags, t.projectFlags.arguments(), t.flags.keepingNames().arguments(), args)...)
 }
 
 func (t *toolchain) run(args ...string) ([]byte, error) {

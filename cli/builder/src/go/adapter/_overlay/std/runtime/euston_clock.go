@@ -26,7 +26,7 @@ var (
 	spanRefills    uint32
 )
 
-// Nothing can interrupt a goroutine, so each reading of the clock also checks the time slice.
+// No timer can interrupt a goroutine, so each reading of the clock also checks the time slice.
 //
 //go:nosplit
 func nanotime1() int64 {
@@ -47,7 +47,7 @@ func sleepGoroutine(ns int64) { timeSleep(ns) }
 
 func beginTimeSlice() { timeSliceStart, timeSliceOver = 0, false }
 
-// countSpanRefill ends the time slice of a goroutine that allocates but never reads the clock.
+// countSpanRefill ends the time slice of a goroutine that allocates, even where no jump is counted.
 func countSpanRefill() {
 	if spanRefills++; spanRefills%8 == 0 {
 		nanotime()

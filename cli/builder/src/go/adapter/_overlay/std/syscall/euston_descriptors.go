@@ -19,7 +19,7 @@ type pollable interface {
 }
 
 var descriptors struct {
-	// Lookups need no lock, because goroutines switch only at calls.
+	// Lookups need no lock, because in this package goroutines switch only at calls.
 	sync.Mutex
 	all  []descriptor
 	free []int
