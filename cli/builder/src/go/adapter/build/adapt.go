@@ -40,6 +40,8 @@ type choice struct {
 	undo func()
 	// The error of the first attempt.
 	failure string
+	// A function that always fails, because of which the package is trying its files for other systems.
+	avoided string
 }
 
 // adaptPackages changes the overlay until every package compiles.
@@ -65,14 +67,19 @@ func adaptPackages(t *toolchain, adapter, entry string) error {
 				changed, err = true, a.prepare(p)
 			} else if p.Error != nil && compile {
 				changed, err = true, a.retry(p, c)
+			} else if compile && c != nil && p.isOwn() && a.avoidFailingCall(c) {
+				changed = true
 			}
 			if err != nil && p.DepOnly {
 				err = fmt.Errorf("%w\n  imported through %s", err, importChain(all, p.ImportPath))
 			}
 			failures = append(failures, err)
 		}
-		if err := errors.Join(failures...); err != nil || compile && !changed {
+		if err := errors.Join(failures...); err != nil {
 			return err
+		} else if compile && !changed {
+			a.reportAvoidedCalls(all)
+			return nil
 		}
 		// A change may bring further imports, which are prepared before the next compilation.
 		compile = !changed
@@ -82,8 +89,12 @@ func adaptPackages(t *toolchain, adapter, entry string) error {
 func (a *adaptation) prepare(p *pkg) error {
 	c := new(choice)
 	a.choices[p.ImportPath] = c
-	if p.ImportPath == "golang.org/x/sys/unix" && p.Dir != "" {
-		return a.replace(p, "unix")
+	if p.ImportPath == unixPath && p.Dir != "" {
+		dir, err := a.replace(p, "unix")
+		if err != nil {
+			return err
+		}
+		return a.linux.deriveUnix(a.files, dir)
 	}
 	if len(p.IgnoredGoFiles) == 0 && !p.isOwn() {
 		return nil
@@ -134,21 +145,21 @@ func needsCgo(p *pkg) error {
 	return fmt.Errorf("package %s needs cgo, which Wasm does not have; use a package in pure Go", p.ImportPath)
 }
 
-// replace gives a package the files of directories in _overlay in place of its own.
-func (a *adaptation) replace(p *pkg, overlays ...string) error {
+// replace gives a package the files of directories in _overlay in place of its own. It returns their place.
+func (a *adaptation) replace(p *pkg, overlays ...string) (string, error) {
 	dir, err := a.editableDir(p)
 	if err != nil {
-		return err
+		return "", err
 	}
 	for _, name := range p.GoFiles {
 		a.files.remove(filepath.Join(dir, name))
 	}
 	for _, name := range overlays {
 		if err := a.files.addTree(filepath.Join(a.adapter, "_overlay", name), dir); err != nil {
-			return err
+			return "", err
 		}
 	}
-	return nil
+	return dir, nil
 }
 
 // retry gives a package that does not compile its other files, or fails.
@@ -157,6 +168,9 @@ func (a *adaptation) retry(p *pkg, c *choice) error {
 	switch {
 	case p.Dir == "" || c == nil:
 		return errors.New(message)
+	case c.avoided != "":
+		c.avoided, c.failure = "", message
+		return a.useLinuxFiles(p, c)
 	case c.failure == "" && c.undo != nil:
 		c.undo()
 		c.failure, c.undo = message, nil
@@ -169,6 +183,33 @@ func (a *adaptation) retry(p *pkg, c *choice) error {
 		return needsCgo(p)
 	}
 	return fmt.Errorf("package %s does not compile for Wasm:\n  %s", p.ImportPath, message)
+}
+
+var systemName = regexp.MustCompile(`\b(syscall|unix)\.[A-Z]\w*`)
+
+// avoidFailingCall reports whether it has given a package its files for other systems, which need no such call.
+func (a *adaptation) avoidFailingCall(c *choice) bool {
+	if c.undo == nil || c.failure != "" || !slices.ContainsFunc(c.differing, func(file sourceFile) bool { return file.selected }) {
+		return false
+	}
+	for _, file := range c.differing {
+		for _, name := range systemName.FindAllString(file.text, -1) {
+			if !file.selected && a.linux.failing[name] {
+				c.undo()
+				c.avoided, c.undo = name, nil
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (a *adaptation) reportAvoidedCalls(all []*pkg) {
+	for _, p := range all {
+		if c := a.choices[p.ImportPath]; c != nil && c.avoided != "" {
+			fmt.Fprintf(os.Stderr, "warning: package %s gets its files for other systems, because those for Linux use %s, which a pod does not have\n", p.ImportPath, c.avoided)
+		}
+	}
 }
 
 // readable indents a compiler's messages, and restores the names of copied files.

@@ -34,7 +34,7 @@ func (a *adaptation) replaceDrivers(all []*pkg) (found bool, _ error) {
 			continue
 		}
 		found, a.choices[p.ImportPath] = true, new(choice)
-		if err := a.replace(p, overlays...); err != nil {
+		if _, err := a.replace(p, overlays...); err != nil {
 			return false, err
 		}
 		if err := addDriverPackage(a.toolchain, a.adapter); err != nil {

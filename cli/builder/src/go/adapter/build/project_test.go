@@ -146,7 +146,7 @@ func TestAPackageThatCannotWorkIsNamed(t *testing.T) {
 		"cgo":          {files{"c.go": withCgo}, needsCgo},
 		"stub":         {files{"c.go": withCgo, "go.go": withoutCgo + `"requires cgo"`}, needsCgo},
 		"optional cgo": {files{"c.go": withCgo, "go.go": withoutCgo + `"slower"`}, ""},
-		"system call":  {files{"a.go": "package lib\nimport \"syscall\"\nvar _ = syscall.PtraceAttach"}, "undefined: syscall.PtraceAttach"},
+		"other system": {files{"a.go": "package lib\nimport \"syscall\"\nvar _ = syscall.Kqueue"}, "undefined: syscall.Kqueue"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			maps.Copy(one.files, files{"lib.go": "package lib\nvar Text int"})
@@ -162,6 +162,22 @@ func TestAPackageThatCannotWorkIsNamed(t *testing.T) {
 				check(t, err)
 			}
 		})
+	}
+}
+
+func TestAnOwnPackageAvoidsAFailingCallIfItsOtherFilesCompile(t *testing.T) {
+	enterProject(t, library)
+	for _, one := range []struct{ call, other, want string }{
+		{"Flock", "text", "from Linux"}, {"Mount", "text", "from another system"}, {"Mount", "incomplete", "from Linux"},
+	} {
+		write(t, ".", files{
+			"main.go":    "package main\nfunc main() { println(text) }",
+			"a_linux.go": "package main\nimport \"syscall\"\nvar _, text = syscall." + one.call + ", \"from Linux\"",
+			"other.go":   "//go:build !linux\n\npackage main\nvar " + one.other + " = \"from another system\"",
+		})
+		if module, err := buildHere(t, "."); err != nil || !strings.Contains(module, one.want) {
+			t.Errorf("%v: %v", one, err)
+		}
 	}
 }
 

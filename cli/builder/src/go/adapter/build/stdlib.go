@@ -13,13 +13,13 @@ var removedFiles = strings.Fields(`
 	net/fd_fake net/fd_wasip1 net/file_wasip1 net/interface_stub net/net_fake net/sock_stub net/sockopt_fake
 	net/tcpsockopt_stub net/http/transport_default_wasm crypto/x509/root_wasm time/zoneinfo_wasip1
 	os/executable_wasm os/pipe_wasm os/sys_bsd net/file_wasip1_test net/net_fake_test
-	os/file_open_wasip1 os/stat_wasip1 internal/poll/fd_wasip1 internal/syscall/unix/utimes_wasip1`)
+	os/file_open_wasip1 os/stat_wasip1 os/dirent_wasip1 internal/poll/fd_wasip1 internal/syscall/unix/utimes_wasip1`)
 
 // Go's own code for other systems, which runs unchanged.
 var enabledFiles = strings.Fields(`
 	net/fd_posix net/fd_unix net/file_stub net/sock_posix net/http/transport_default_other
 	crypto/x509/root_linux time/zoneinfo_unix
-	os/file_open_unix os/stat_linux internal/poll/fd_unixjs archive/tar/stat_unix archive/tar/stat_actime1`)
+	os/file_open_unix os/stat_linux os/dirent_linux internal/poll/fd_unixjs archive/tar/stat_unix archive/tar/stat_actime1`)
 
 // An edit replaces every match in a file of the standard library, and fails if there is none.
 type edit struct{ file, pattern, replacement string }
@@ -64,7 +64,11 @@ var edits = []edit{
 	override("syscall/syscall_wasip1.go", "Getuid|Geteuid|Getgid|Getegid|Getgroups|Umask"),
 	override("syscall/syscall_wasip1.go", "Getrlimit"),
 	override("syscall/syscall_wasip1.go", "Kill"),
-	override("syscall/syscall_wasip1.go", "SysProcAttr"),
+	// As on Linux, a raw call that fails returns -1.
+	{"syscall/syscall_wasip1.go", `(err Errno\) \{\n\treturn) 0,`, "$1 ^uintptr(0),"},
+	// The functions that linuxReplaces removes were its only users.
+	{"syscall/syscall_wasip1.go", `^\t"unsafe"`, `_ "unsafe"`},
+	{"syscall/syscall_wasip1.go", `^\tSIGVTARLM$`, "_"},
 	forDescriptors("syscall/fs_wasip1.go", "Read", "readDescriptor(fd, b)"),
 	forDescriptors("syscall/fs_wasip1.go", "Write", "writeDescriptor(fd, b)"),
 	forDescriptors("syscall/fs_wasip1.go", "Close", "closeDescriptor(fd)"),
@@ -72,8 +76,8 @@ var edits = []edit{
 	forDescriptors("syscall/syscall_wasip1.go", "SetNonblock", "nil"),
 	// This function reads the mounts of WASI 0.1.
 	{"syscall/fs_wasip1.go", `^func init(\(\) \{\n\tdirNameBuf)`, "func _$1"},
-	{"syscall/fs_wasip1.go", `^\tGid uint32`, "$0; Rdev uint64; Blksize, Blocks int64; Atim, Mtim, Ctim Timespec"},
-	{enabledPath("os/stat_linux.go"), `fs\.sys\.Size`, "int64($0)"},
+	// The fields that only wasip1 has take the place of Linux's padding.
+	{"syscall/ztypes_linux_amd64.go", `(?s)(^type Stat_t .*?)X__pad0 +int32(.*?)X__unused +\[3\]int64`, "${1}Filetype Filetype${2}Atime, Mtime, Ctime uint64"},
 	{"internal/poll/fd_unix.go", `(?s)(^func \(fd \*FD\) Read\(.*?)fd\.pd\.prepareRead\(fd\.isFile\)`, "${1}fd.prepareStreamRead()"},
 
 	// Most images have a user for this call, and libraries fail without one.
@@ -93,18 +97,6 @@ func adaptStandardLibrary(t *toolchain, adapter string) error {
 	if err != nil {
 		return err
 	}
-	linux, err := t.files.read(t.source("syscall/zerrors_linux_amd64.go"))
-	if err != nil {
-		return err
-	}
-	messages := t.source("syscall/tables_wasip1.go")
-	table, err := t.files.read(messages)
-	if err != nil {
-		return err
-	}
-	if err := t.files.write(messages, withLinuxMessages(table, linux)); err != nil {
-		return err
-	}
 	for _, name := range removedFiles {
 		t.files.remove(t.source(name + ".go"))
 	}
@@ -119,7 +111,11 @@ func adaptStandardLibrary(t *toolchain, adapter string) error {
 			return err
 		}
 	}
-	return t.files.addTree(filepath.Join(adapter, "_overlay/std"), t.source(""))
+	if err := t.files.addTree(filepath.Join(adapter, "_overlay/std"), t.source("")); err != nil {
+		return err
+	}
+	t.linux, err = deriveSyscall(t)
+	return err
 }
 
 func (e edit) apply(t *toolchain) error {
@@ -132,30 +128,4 @@ func (e edit) apply(t *toolchain) error {
 		return fmt.Errorf("this build of %s is not supported: its %s does not match %s", t.env.GOVERSION, e.file, e.pattern)
 	}
 	return t.files.write(path, pattern.ReplaceAllString(text, e.replacement))
-}
-
-var (
-	errorNumber  = regexp.MustCompile(`(E\w+) += Errno\((0x\w+)\)`)
-	errorMessage = regexp.MustCompile(`\t(\w+): +(".*"),`)
-)
-
-// withLinuxMessages gives errors the text that they have on Linux, which programs log and compare.
-func withLinuxMessages(table, linux string) string {
-	linux, _, _ = strings.Cut(linux, "var signals")
-	messages := map[string]string{}
-	for _, match := range errorMessage.FindAllStringSubmatch(linux, -1) {
-		messages[match[1]] = match[2]
-	}
-	for _, match := range errorNumber.FindAllStringSubmatch(linux, -1) {
-		var number int
-		if _, err := fmt.Sscan(match[2], &number); err == nil {
-			messages[match[1]] = messages[fmt.Sprint(number)]
-		}
-	}
-	return errorMessage.ReplaceAllStringFunc(table, func(row string) string {
-		if name := errorMessage.FindStringSubmatch(row)[1]; messages[name] != "" {
-			return "\t" + name + ": " + messages[name] + ","
-		}
-		return row
-	})
 }

@@ -15,6 +15,8 @@ type toolchain struct {
 	// Those of GOFLAGS and then the project's, and the latter alone.
 	flags, projectFlags buildFlags
 	files               *overlay
+	// Set by adaptStandardLibrary.
+	linux *linuxNames
 }
 
 func newToolchain(work string) (*toolchain, error) {

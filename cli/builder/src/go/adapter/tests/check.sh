@@ -21,4 +21,4 @@ go -C tests/frameworks/go vet ./hello
 go -C "$fetched/module" vet ./front ./probe
 cd "$adapter"
 # Addresses from the host are integers, and some edits return before the original code.
-sh build.sh -vet -- -unsafeptr=false -unreachable=false runtime syscall os os/signal net ./sqlite ./_overlay/unix
+sh build.sh -vet -- -unsafeptr=false -unreachable=false runtime syscall os os/signal net ./sqlite

@@ -16,41 +16,6 @@ import (
 	"time"
 )
 
-const (
-	IN_ACCESS = 1 << iota
-	IN_MODIFY
-	IN_ATTRIB
-	IN_CLOSE_WRITE
-	IN_CLOSE_NOWRITE
-	IN_OPEN
-	IN_MOVED_FROM
-	IN_MOVED_TO
-	IN_CREATE
-	IN_DELETE
-	IN_DELETE_SELF
-	IN_MOVE_SELF
-	_
-	IN_UNMOUNT
-	IN_Q_OVERFLOW
-	IN_IGNORED
-
-	IN_CLOSE       = IN_CLOSE_WRITE | IN_CLOSE_NOWRITE
-	IN_MOVE        = IN_MOVED_FROM | IN_MOVED_TO
-	IN_DONT_FOLLOW = 1 << 25
-	IN_MASK_ADD    = 1 << 29
-	IN_ISDIR       = 1 << 30
-
-	IN_NONBLOCK = 0x800
-	IN_CLOEXEC  = 0x80000
-
-	SizeofInotifyEvent = 16
-)
-
-type InotifyEvent struct {
-	Wd                int32
-	Mask, Cookie, Len uint32
-}
-
 type inotify struct {
 	sync.Mutex
 	watches map[int]*inotifyWatch

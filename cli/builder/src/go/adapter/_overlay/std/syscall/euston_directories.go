@@ -13,10 +13,10 @@ import (
 var receivedName [pathBytesMax]byte
 
 // In the order of descriptor-type in wasi:filesystem/types.
-var entryTypes = [...]Filetype{
-	FILETYPE_UNKNOWN, FILETYPE_BLOCK_DEVICE, FILETYPE_CHARACTER_DEVICE, FILETYPE_DIRECTORY,
-	FILETYPE_UNKNOWN, FILETYPE_SYMBOLIC_LINK, FILETYPE_REGULAR_FILE, FILETYPE_SOCKET_STREAM,
-}
+var entryTypes = [...]uint8{DT_UNKNOWN, DT_BLK, DT_CHR, DT_DIR, DT_FIFO, DT_LNK, DT_REG, DT_SOCK}
+
+// WASI lists no inode numbers, and callers skip an entry with 0. Linux has this value for FUSE in that case.
+const unknownInode = 0xffffffff
 
 type listing struct {
 	handle uint32
@@ -46,10 +46,13 @@ func (l *listing) peek() bool {
 		case *r.u8(4) == 0:
 			return false
 		default:
-			var header [unsafe.Offsetof(Dirent{}.Name)]byte
-			byteorder.LEPutUint32(header[unsafe.Offsetof(Dirent{}.Namlen):], *r.u32(16))
-			header[unsafe.Offsetof(Dirent{}.Type)] = entryTypes[*r.u8(8)]
-			l.entry = append(append(l.entry, header[:]...), receivedName[:*r.u32(16)]...)
+			const nameAt = uint32(unsafe.Offsetof(Dirent{}.Name))
+			// At least one NUL follows the name.
+			l.entry = append(l.entry, make([]byte, (nameAt+*r.u32(16)+8)&^7)...)
+			byteorder.LEPutUint64(l.entry[unsafe.Offsetof(Dirent{}.Ino):], unknownInode)
+			byteorder.LEPutUint16(l.entry[unsafe.Offsetof(Dirent{}.Reclen):], uint16(len(l.entry)))
+			l.entry[unsafe.Offsetof(Dirent{}.Type)] = entryTypes[*r.u8(8)]
+			copy(l.entry[nameAt:], receivedName[:*r.u32(16)])
 		}
 	}
 	return l.err == nil
@@ -82,7 +85,7 @@ func Mkdir(path string, mode uint32) error        { return Mkdirat(AT_FDCWD, pat
 func Rmdir(path string) error                     { return EustonUnlinkat(AT_FDCWD, path, AT_REMOVEDIR) }
 func Unlink(path string) error                    { return EustonUnlinkat(AT_FDCWD, path, 0) }
 func Rename(from, to string) error                { return Renameat(AT_FDCWD, from, AT_FDCWD, to) }
-func Link(from, to string) error                  { return EustonLinkat(AT_FDCWD, from, AT_FDCWD, to) }
+func Link(from, to string) error                  { return EustonLinkat(AT_FDCWD, from, AT_FDCWD, to, 0) }
 func Symlink(target, path string) error           { return EustonSymlinkat(target, AT_FDCWD, path) }
 func Readlink(path string, b []byte) (int, error) { return EustonReadlinkat(AT_FDCWD, path, b) }
 
@@ -163,7 +166,10 @@ func Renameat(fromDir int, from string, toDir int, to string) error {
 	})
 }
 
-func EustonLinkat(fromDir int, from string, toDir int, to string) error {
+func EustonLinkat(fromDir int, from string, toDir int, to string, flags int) error {
+	if flags != 0 {
+		return unsupported("linkat with flags")
+	}
 	return betweenPaths(fromDir, from, toDir, to, func(from, to location) error {
 		var r result
 		if fileLink(from.base, false, from.name, to.base, to.name, &r); r.failed() {

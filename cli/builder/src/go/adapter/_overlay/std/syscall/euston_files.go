@@ -8,19 +8,15 @@ import (
 )
 
 const (
-	O_DSYNC = O_SYNC
+	// The last four change nothing for a regular file in a pod.
+	knownOpenFlags = O_ACCMODE | O_APPEND | O_CREAT | O_DIRECTORY | O_EXCL | O_NOFOLLOW | O_SYNC | O_TRUNC |
+		O_CLOEXEC | O_NOATIME | O_NOCTTY | O_NONBLOCK
 
 	// The host may shorten a read to this size before the end of a file.
 	hostReadBytes = 64 << 10
 	// The host's copy of the data counts against the container's memory.
 	transferBytesMax = 1 << 20
 )
-
-// Package internal/poll names this type.
-type Iovec struct {
-	Base *byte
-	Len  uint64
-}
 
 // fileMutex guards all files and maps. One suffices, because each host call blocks all goroutines.
 var fileMutex sync.Mutex
@@ -72,6 +68,9 @@ func Open(path string, flags int, mode uint32) (int, error) {
 }
 
 func Openat(dirfd int, path string, flags int, mode uint32) (int, error) {
+	if flags&^knownOpenFlags != 0 {
+		return -1, unsupported("open with a flag such as O_DIRECT, O_PATH or O_TMPFILE")
+	}
 	if d, ok := deviceAt(path); ok {
 		return register(d), nil
 	}
@@ -183,7 +182,7 @@ func (f *file) write(b []byte, offset *int64) (n int, err error) {
 			return -1, err
 		}
 	}
-	if f.has(O_SYNC) {
+	if f.has(O_DSYNC) {
 		if err := f.sync(fileSync); err != nil {
 			return -1, err
 		}
@@ -201,7 +200,7 @@ func (f *file) writePart(b []byte, offset int64) (start, end int64, err error) {
 		if err != nil {
 			return 0, 0, err
 		}
-		return int64(st.Size) - int64(len(b)), int64(st.Size), nil
+		return st.Size - int64(len(b)), st.Size, nil
 	}
 	var r result
 	if fileWrite(f.base, &b[0], uint32(len(b)), offset, &r); r.failed() {
@@ -267,7 +266,7 @@ func (f *file) position(offset int64, whence int) (int64, error) {
 		if err := f.stat(true, &st); err != nil {
 			return -1, err
 		}
-		offset += int64(st.Size)
+		offset += st.Size
 	default:
 		return -1, EINVAL
 	}

@@ -5,11 +5,6 @@ package syscall
 import _ "unsafe"
 
 const (
-	LOCK_SH = 1
-	LOCK_EX = 2
-	LOCK_NB = 4
-	LOCK_UN = 8
-
 	F_OFD_GETLK  = 36
 	F_OFD_SETLK  = 37
 	F_OFD_SETLKW = 38
@@ -19,12 +14,6 @@ const (
 
 	lockPauseMinNS, lockPauseMaxNS = 1e6, 16e6
 )
-
-type Flock_t struct {
-	Type, Whence int16
-	Start, Len   int64
-	Pid          int32
-}
 
 // The caller's values for each lock-kind of the host.
 var (

@@ -1,4 +1,4 @@
-// Read-only maps of files. Wasm has no virtual memory, so a map is a copy that the program's own writes update.
+// Anonymous maps, and read-only maps of files. Wasm has no virtual memory, so the latter is a copy that the program's own writes update.
 
 package syscall
 
@@ -6,20 +6,6 @@ import (
 	"internal/strconv"
 	"slices"
 	"unsafe"
-)
-
-const (
-	PROT_READ  = 1
-	PROT_WRITE = 2
-
-	MAP_SHARED   = 1
-	MAP_PRIVATE  = 2
-	MAP_POPULATE = 0x8000
-
-	MADV_NORMAL     = 0
-	MADV_RANDOM     = 1
-	MADV_SEQUENTIAL = 2
-	MADV_WILLNEED   = 3
 )
 
 type fileID struct{ device, inode uint64 }
@@ -32,10 +18,17 @@ type fileMap struct {
 	used int
 }
 
+type anonymousMap struct {
+	data    []byte
+	private bool
+}
+
 type region struct{ start, end uintptr }
 
 var (
 	fileMaps []*fileMap
+	// By their first byte.
+	anonymousMaps map[*byte]anonymousMap
 	// Sorted and zeroed. The heap never gets them, because a stale pointer into a map would then crash the collector.
 	freeRegions []region
 )
@@ -47,6 +40,9 @@ func wholePages(n int) uintptr { return (uintptr(n) + blockBytes - 1) &^ (blockB
 
 // allocateMap returns nil if the memory is exhausted.
 func allocateMap(n int) []byte {
+	if n >= 1<<32 {
+		return nil
+	}
 	var last region
 	for i := range freeRegions {
 		if last = freeRegions[i]; last.end-last.start >= wholePages(n) {
@@ -90,8 +86,12 @@ func (m *fileMap) clearFrom(n int) {
 
 func (m *fileMap) free() {
 	m.clearFrom(0)
-	start := uintptr(unsafe.Pointer(&m.data[0]))
-	freeRegion(region{start, start + wholePages(len(m.data))})
+	freeZeroed(m.data)
+}
+
+func freeZeroed(data []byte) {
+	start := uintptr(unsafe.Pointer(&data[0]))
+	freeRegion(region{start, start + wholePages(len(data))})
 }
 
 // identify sets the file's id, which few programs need.
@@ -149,9 +149,11 @@ func (n mapTooLarge) Error() string {
 func (mapTooLarge) Unwrap() error { return ENOMEM }
 
 func Mmap(fd int, offset int64, length, protection, flags int) (data []byte, err error) {
-	switch flags &^= MAP_POPULATE; {
+	switch flags &^= MAP_POPULATE | MAP_NORESERVE; {
 	case length <= 0 || offset < 0 || offset%blockBytes != 0:
 		return nil, EINVAL
+	case flags&MAP_ANON != 0:
+		return mapAnonymous(length, protection, flags&^MAP_ANON)
 	case protection != PROT_READ || flags != MAP_SHARED && flags != MAP_PRIVATE:
 		return nil, unsupported("mmap, except for reading a file,")
 	}
@@ -180,9 +182,42 @@ func Mmap(fd int, offset int64, length, protection, flags int) (data []byte, err
 	return data, err
 }
 
+// No other process exists that could share the map.
+func mapAnonymous(length, protection, flags int) ([]byte, error) {
+	if protection != PROT_READ|PROT_WRITE && protection != PROT_READ || flags != MAP_SHARED && flags != MAP_PRIVATE {
+		return nil, unsupported("anonymous mmap, except for plain reading and writing,")
+	}
+	fileMutex.Lock()
+	defer fileMutex.Unlock()
+	data := allocateMap(length)
+	if data == nil {
+		return nil, mapTooLarge(length)
+	}
+	if anonymousMaps == nil {
+		anonymousMaps = map[*byte]anonymousMap{}
+	}
+	anonymousMaps[&data[0]] = anonymousMap{data, flags == MAP_PRIVATE}
+	return data, nil
+}
+
+// clearPages extends to the end of the last page. It writes to no page that is already zero, which may be untouched.
+func clearPages(data []byte) {
+	for page := range slices.Chunk(unsafe.Slice(&data[0], wholePages(len(data))), blockBytes) {
+		if *(*[blockBytes]byte)(page) != [blockBytes]byte{} {
+			clear(page)
+		}
+	}
+}
+
 func Munmap(data []byte) error {
 	fileMutex.Lock()
 	defer fileMutex.Unlock()
+	if len(data) > 0 && len(anonymousMaps[&data[0]].data) == len(data) {
+		delete(anonymousMaps, &data[0])
+		clearPages(data)
+		freeZeroed(data)
+		return nil
+	}
 	at := slices.IndexFunc(fileMaps, func(m *fileMap) bool { return len(m.data) == len(data) && &m.data[0] == &data[0] })
 	if at < 0 {
 		return EINVAL
@@ -196,12 +231,40 @@ func Munmap(data []byte) error {
 }
 
 // Madvise accepts the advice about reading ahead, which a complete copy satisfies.
-func Madvise(_ []byte, advice int) error {
-	if uint(advice) > MADV_WILLNEED {
+func Madvise(data []byte, advice int) error {
+	if advice == MADV_DONTNEED && len(data) > 0 {
+		return discard(data)
+	}
+	if uint(advice) > MADV_DONTNEED {
 		return unsupported("madvise " + strconv.Itoa(advice))
 	}
 	return nil
 }
 
-func Mlock([]byte) error   { return unsupported("mlock") }
-func Munlock([]byte) error { return nil }
+// discard zeroes a part of a private anonymous map. Any other map keeps its content.
+func discard(data []byte) error {
+	fileMutex.Lock()
+	defer fileMutex.Unlock()
+	start := uintptr(unsafe.Pointer(&data[0]))
+	contains := func(whole []byte) bool {
+		first := uintptr(unsafe.Pointer(&whole[0]))
+		return start%blockBytes == 0 && first <= start && start+uintptr(len(data)) <= first+wholePages(len(whole))
+	}
+	for _, m := range anonymousMaps {
+		if contains(m.data) {
+			if m.private {
+				clearPages(data)
+			}
+			return nil
+		}
+	}
+	if !slices.ContainsFunc(fileMaps, func(m *fileMap) bool { return contains(m.data) }) {
+		return EINVAL
+	}
+	return nil
+}
+
+// No map has changes for a file, and none is locked.
+
+func EustonMsync([]byte, int) error { return nil }
+func Munlock([]byte) error          { return nil }

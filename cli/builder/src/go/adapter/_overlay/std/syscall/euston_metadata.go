@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	UTIME_OMIT = -2
+	UTIME_NOW  = 1<<30 - 1
+	UTIME_OMIT = 1<<30 - 2
 
 	blockBytes = 4096
 )
@@ -48,7 +49,7 @@ var modeTypes = [16]Filetype{
 	S_IFLNK >> 12: FILETYPE_SYMBOLIC_LINK, S_IFREG >> 12: FILETYPE_REGULAR_FILE, S_IFSOCK >> 12: FILETYPE_SOCKET_STREAM,
 }
 
-func newStatus(mode int) Stat_t {
+func newStatus(mode uint32) Stat_t {
 	return Stat_t{Mode: mode, Filetype: modeTypes[mode>>12&15], Nlink: 1, Uid: uint32(Getuid()), Gid: uint32(Getgid()), Blksize: blockBytes}
 }
 
@@ -58,8 +59,8 @@ func (l location) stat(follows bool, st *Stat_t) error {
 	if err := (&result{r[0], r[1]}).linuxErr(8); err != nil {
 		return err
 	}
-	*st = newStatus(int(uint32(r[9])))
-	st.Dev, st.Ino, st.Nlink, st.Size, st.Blocks = r[1], r[2], r[3], r[4], int64(r[5])
+	*st = newStatus(uint32(r[9]))
+	st.Dev, st.Ino, st.Nlink, st.Size, st.Blocks = r[1], r[2], r[3], int64(r[4]), int64(r[5])
 	st.Atime, st.Mtime, st.Ctime = r[6], r[7], r[8]
 	st.Atim, st.Mtim, st.Ctim = NsecToTimespec(int64(r[6])), NsecToTimespec(int64(r[7])), NsecToTimespec(int64(r[8]))
 	return nil
@@ -81,6 +82,9 @@ func Stat(path string, st *Stat_t) error  { return Fstatat(AT_FDCWD, path, st, 0
 func Lstat(path string, st *Stat_t) error { return Fstatat(AT_FDCWD, path, st, AT_SYMLINK_NOFOLLOW) }
 
 func Fstatat(dirfd int, path string, st *Stat_t, flags int) error {
+	if path == "" && flags&_AT_EMPTY_PATH != 0 {
+		return Fstat(dirfd, st)
+	}
 	if d, ok := deviceAt(path); ok {
 		return d.stat(st)
 	}
@@ -144,7 +148,9 @@ func Fchownat(dirfd int, path string, uid, gid, flags int) error {
 }
 
 func UtimesNano(path string, times []Timespec) error {
-	if len(times) != 2 {
+	if times == nil {
+		return EustonUtimensat(AT_FDCWD, path, nil, 0)
+	} else if len(times) != 2 {
 		return EINVAL
 	}
 	return EustonUtimensat(AT_FDCWD, path, (*[2]Timespec)(times), 0)
@@ -152,10 +158,16 @@ func UtimesNano(path string, times []Timespec) error {
 
 // EustonUtimensat refuses a time before 1970, which WASI cannot express.
 func EustonUtimensat(dirfd int, path string, times *[2]Timespec, flags int) error {
-	const explicit = 2
+	const current, explicit = 1, 2
 	var kinds [2]uint32
+	if times == nil {
+		times = &[2]Timespec{{Nsec: UTIME_NOW}, {Nsec: UTIME_NOW}}
+	}
 	for i, time := range times {
 		if time.Nsec == UTIME_OMIT {
+			continue
+		} else if time.Nsec == UTIME_NOW {
+			kinds[i] = current
 			continue
 		}
 		if time.Sec < 0 || uint64(time.Nsec) >= 1e9 {
@@ -171,11 +183,6 @@ func EustonUtimensat(dirfd int, path string, times *[2]Timespec, flags int) erro
 	})
 }
 
-type Statfs_t struct {
-	Type, Bsize, Frsize, Flags          int64
-	Blocks, Bfree, Bavail, Files, Ffree uint64
-}
-
 func (l location) space(st *Statfs_t) error {
 	if err := l.stat(true, new(Stat_t)); err != nil {
 		return err
@@ -185,7 +192,7 @@ func (l location) space(st *Statfs_t) error {
 		return r.linuxErr(8)
 	}
 	free := r[2] / blockBytes
-	*st = Statfs_t{Bsize: blockBytes, Frsize: blockBytes, Blocks: r[1] / blockBytes, Bfree: free, Bavail: free, Files: r[3], Ffree: r[4]}
+	*st = Statfs_t{Bsize: blockBytes, Frsize: blockBytes, Namelen: NAME_MAX, Blocks: r[1] / blockBytes, Bfree: free, Bavail: free, Files: r[3], Ffree: r[4]}
 	return nil
 }
 

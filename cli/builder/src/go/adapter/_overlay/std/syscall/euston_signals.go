@@ -2,6 +2,9 @@ package syscall
 
 import _ "unsafe"
 
+// The spelling of wasip1.
+const SIGVTARLM = SIGVTALRM
+
 //go:linkname deliverSignal
 func deliverSignal(number uint32) bool
 
@@ -25,7 +28,7 @@ func Kill(pid int, signal Signal) error {
 	switch {
 	case pid != 0 && pid != Getpid() && pid != -Getpid():
 		return ESRCH
-	case signal > SIGSYS:
+	case signal < 0 || signal > SIGSYS:
 		return EINVAL
 	case signal == 0 || signal != SIGKILL && deliverSignal(uint32(signal)):
 		return nil

@@ -41,13 +41,18 @@ func findSocket[S socket](fd int) (none S, _ error) {
 }
 
 func Socket(family, kind, protocol int) (int, error) {
-	switch {
+	hostFamily := hostFlags(family == AF_INET6)
+	// Every socket has both properties.
+	switch kind &^= SOCK_CLOEXEC | SOCK_NONBLOCK; {
 	case family != AF_INET && family != AF_INET6:
 		return -1, EAFNOSUPPORT
+	case kind == SOCK_RAW:
+		// As in a container without CAP_NET_RAW.
+		return -1, EPERM
 	case kind == SOCK_STREAM && (protocol == 0 || protocol == IPPROTO_TCP):
-		return newTCP(uint32(family - AF_INET))
+		return newTCP(hostFamily)
 	case kind == SOCK_DGRAM && (protocol == 0 || protocol == IPPROTO_UDP):
-		return newUDP(uint32(family - AF_INET))
+		return newUDP(hostFamily)
 	}
 	return -1, EPROTONOSUPPORT
 }

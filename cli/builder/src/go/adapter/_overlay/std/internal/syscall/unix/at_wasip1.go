@@ -12,6 +12,7 @@ var (
 	Fchmodat   = syscall.Fchmodat
 	Fchownat   = syscall.Fchownat
 	Fstatat    = syscall.Fstatat
+	Linkat     = syscall.EustonLinkat
 	Mkdirat    = syscall.Mkdirat
 	Openat     = syscall.Openat
 	Readlinkat = syscall.EustonReadlinkat
@@ -20,8 +21,3 @@ var (
 	Unlinkat   = syscall.EustonUnlinkat
 	Utimensat  = syscall.EustonUtimensat
 )
-
-// Package os passes no flags.
-func Linkat(fromDir int, from string, toDir int, to string, _ int) error {
-	return syscall.EustonLinkat(fromDir, from, toDir, to)
-}

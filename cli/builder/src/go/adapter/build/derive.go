@@ -1,0 +1,228 @@
+// Derives the declarations that a package has on Linux and lacks on Wasm. Constants, types, variables and
+// the functions that only compute are copied. A function that the adapter implements in package syscall
+// is called. Any other function that reaches the kernel fails with its name.
+
+package main
+
+import (
+	"fmt"
+	"go/ast"
+	"go/token"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// The private names of Linux's files that the files for Wasm use. Private constants are always there.
+var privateRoots = strings.Fields("direntIno direntReclen direntNamlen errorList")
+
+type derivation struct {
+	// The package's name, and what precedes a name of package syscall in it.
+	name, qualifier string
+	linux           []declaration
+	// What the package has on Wasm, and what package syscall has there.
+	present, implemented map[string]declaration
+	// The names that cannot work. That of a method is also there without its type.
+	failing map[string]bool
+}
+
+func newDerivation(name string, linux []declaration, present, implemented map[string]declaration) *derivation {
+	d := &derivation{name, "", linux, present, implemented, map[string]bool{}}
+	if name != "syscall" {
+		d.qualifier = "syscall."
+	}
+	d.findFailing()
+	return d
+}
+
+func (d *derivation) isMissing(one declaration) bool {
+	_, present := d.present[one.owner()]
+	return !present
+}
+
+var (
+	rawCall      = regexp.MustCompile(`^\.?(Raw)?Syscall\d*$`)
+	exportedName = regexp.MustCompile(`\b[A-Z]\w*`)
+)
+
+func (d *derivation) findFailing() {
+	users := map[string][]string{}
+	var fail func(string)
+	fail = func(name string) {
+		if d.failing[name] {
+			return
+		}
+		if d.failing[name] = true; strings.Index(name, ".") > 0 {
+			fail(name[strings.Index(name, "."):])
+		}
+		for _, user := range users[name] {
+			fail(user)
+		}
+	}
+	var sources []string
+	for _, one := range d.linux {
+		function, isFunction := one.node.(*ast.FuncDecl)
+		switch {
+		case !d.isMissing(one):
+			// On Wasm, a private name has another meaning, and a type lacks the private methods.
+			if !ast.IsExported(one.name[strings.Index(one.name, ".")+1:]) {
+				sources = append(sources, one.name)
+			}
+		case one.kind == token.CONST || one.kind == token.TYPE || d.implementation(one) != "":
+		default:
+			names, imports := one.references(one.node)
+			isForLinux := func(name string) bool { return strings.HasPrefix(one.imports[name], "internal/runtime/") }
+			if isFunction && function.Body == nil || slices.ContainsFunc(names, rawCall.MatchString) || slices.ContainsFunc(imports, isForLinux) {
+				sources = append(sources, one.name)
+			}
+			for _, name := range names {
+				users[name] = append(users[name], one.name)
+			}
+		}
+	}
+	for _, name := range sources {
+		fail(name)
+	}
+}
+
+func signature(one declaration) (parameters, results []string) {
+	function := one.node.(*ast.FuncDecl).Type
+	return one.types(function.Params), one.types(function.Results)
+}
+
+// implementation returns the function of package syscall that has the same name, perhaps after "Euston", and the
+// same types, or "". Structures of the same name have the kernel's layout in both packages.
+func (d *derivation) implementation(one declaration) string {
+	if one.kind != token.FUNC {
+		return ""
+	}
+	parameters, results := signature(one)
+	for _, result := range results {
+		// A result is not converted, so its type must be shared.
+		if name := exportedName.FindString(result); name != "" && name != "Errno" && name != "Sockaddr" {
+			return ""
+		}
+	}
+	for _, name := range []string{one.name, "Euston" + strings.ToUpper(one.name[:1]) + one.name[1:]} {
+		if other := d.implemented[name]; other.kind == token.FUNC && ast.IsExported(name) && other.owner() == name {
+			if strings.ReplaceAll(fmt.Sprint(parameters, results), "syscall.", "") == fmt.Sprint(signature(other)) {
+				return name
+			}
+		}
+	}
+	return ""
+}
+
+// source returns a file with the missing exported declarations, and the private ones that they need.
+func (d *derivation) source() string {
+	var pending []string
+	var shadowed []declaration
+	owned := map[string][]declaration{}
+	for _, one := range d.linux {
+		if !d.isMissing(one) {
+			shadowed = append(shadowed, one)
+		} else if owned[one.owner()] = append(owned[one.owner()], one); ast.IsExported(one.name) || one.kind == token.CONST {
+			pending = append(pending, one.owner())
+		}
+	}
+	pending = append(pending, privateRoots...)
+	var body strings.Builder
+	imports, written := map[string]string{}, map[ast.Node]bool{}
+	for at := 0; at < len(pending); at++ {
+		for _, one := range owned[pending[at]] {
+			node := one.node
+			if one.kind == token.CONST {
+				node = one.group
+			}
+			if written[node] {
+				continue
+			}
+			written[node] = true
+			text, used := d.declare(one, node, shadowed, imports)
+			names, packages := one.references(used)
+			for _, name := range packages {
+				imports[name] = one.imports[name]
+			}
+			body.WriteString("\n" + text + "\n")
+			pending = append(pending, names...)
+		}
+	}
+	header := fmt.Sprintf("//go:build go1.26\n\n// Code generated by Euston from the package's files for Linux. DO NOT EDIT.\n\npackage %s\n\n", d.name)
+	for _, name := range slices.Sorted(maps.Keys(imports)) {
+		header += fmt.Sprintf("import %s %q\n", name, imports[name])
+	}
+	return header + body.String()
+}
+
+// declare returns the text of a declaration, and the part of the original that is in it. It adds what else the text imports.
+func (d *derivation) declare(one declaration, node ast.Node, shadowed []declaration, imports map[string]string) (string, ast.Node) {
+	function, isFunction := node.(*ast.FuncDecl)
+	implementation := d.implementation(one)
+	switch {
+	case one.kind == token.CONST:
+		start, end := one.span(node)
+		return one.without(start, end, shadowed), node
+	case !isFunction:
+		return one.kind.String() + " " + one.source(node), node
+	case implementation == "" && !d.failing[one.name]:
+		return one.source(node), node
+	}
+	parameters, results := signature(one)
+	var body string
+	if implementation != "" {
+		body = d.call(implementation, parameters, results)
+	} else {
+		body = d.failure(one.name, results)
+	}
+	for _, name := range []string{"syscall", "unsafe"} {
+		if strings.Contains(body, name+".") && name != d.name {
+			imports[name] = name
+		}
+	}
+	for n := range parameters {
+		parameters[n] = fmt.Sprintf("p%d %s", n, parameters[n])
+	}
+	start, _ := one.span(function)
+	end, _ := one.span(function.Type.Params)
+	return fmt.Sprintf("%s(%s) (%s) { %s }", one.text[start:end], strings.Join(parameters, ", "), strings.Join(results, ", "), body), function.Type
+}
+
+func (d *derivation) call(name string, parameters, results []string) string {
+	arguments := make([]string, len(parameters))
+	for n, kind := range parameters {
+		arguments[n] = fmt.Sprint("p", n)
+		if qualified := exportedName.ReplaceAllString(strings.ReplaceAll(kind, "syscall.", ""), d.qualifier+"$0"); qualified != kind {
+			arguments[n] = fmt.Sprintf("*(*%s)(unsafe.Pointer(&p%d))", qualified, n)
+		}
+	}
+	call := fmt.Sprintf("%s%s(%s)", d.qualifier, name, strings.Join(arguments, ", "))
+	if len(results) > 0 {
+		return "return " + call
+	}
+	return call
+}
+
+// failure panics where there is no result for an error.
+func (d *derivation) failure(name string, results []string) string {
+	err := fmt.Sprintf("%sEustonUnsupported(%q)", d.qualifier, d.name+"."+name)
+	values, reported := make([]string, len(results)), false
+	for n, kind := range results {
+		switch strings.TrimPrefix(kind, "syscall.") {
+		case "error":
+			values[n], reported = err, true
+		case "Errno":
+			values[n], reported = d.qualifier+"ENOSYS", true
+		case "int":
+			values[n] = "-1"
+		case "uintptr":
+			values[n] = "^uintptr(0)"
+		default:
+			values[n] = "*new(" + kind + ")"
+		}
+	}
+	if !reported {
+		return "panic(" + err + ")"
+	}
+	return "return " + strings.Join(values, ", ")
+}
