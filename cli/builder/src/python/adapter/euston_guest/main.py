@@ -11,7 +11,7 @@ from spin_sdk.wit import exports
 import euston._backend
 
 from . import compat, snapshot
-from .compat import http, httpx, missing, storage, threads
+from .compat import archives, http, httpx, missing, storage, threads
 from .host import services
 from .host.exchange import HostExchange
 from .host.scheduler import SCHEDULER, Call
@@ -58,6 +58,6 @@ class HttpHandler(exports.HttpHandler):
 
 
 SCHEDULER.install()
-compat.install({**threads.PATCHES, **http.PATCHES, **httpx.PATCHES, **storage.PATCHES, **missing.PATCHES})
+compat.install({**threads.PATCHES, **http.PATCHES, **httpx.PATCHES, **storage.PATCHES, **missing.PATCHES, **archives.PATCHES})
 euston._backend.use(services.HostBackend())
 SNAPSHOT = snapshot.take()

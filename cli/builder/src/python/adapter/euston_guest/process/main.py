@@ -13,7 +13,7 @@ from euston_wit import exports
 import euston._backend
 
 from .. import compat, phase, survey, warmup
-from ..compat import missing, storage
+from ..compat import archives, missing, storage
 from ..extension import extension
 from ..snapshot import ADAPTER, EXCHANGE, LIBRARY, PACKAGES, PROJECT, UNUSED_LIBRARY, compile_tree
 from . import absent, commands, django_start, django_static, index, modules, polling, pools, sentry, services, serving, sockets, sqlite_files, system, terminal, threads, tracing, unix
@@ -39,7 +39,7 @@ def start() -> None:
 def install() -> None:
     system.buffer_lines()
     patches: dict[str, compat.Patch] = {name: patch for name, patch in missing.PATCHES.items() if name != "flask"}
-    for part in (storage, sqlite_files, django_static, threads, pools, polling, sentry, sockets, system, terminal, tracing, serving):
+    for part in (archives, storage, sqlite_files, django_static, threads, pools, polling, sentry, sockets, system, terminal, tracing, serving):
         patches.update(part.PATCHES)
     compat.install(patches)
     sys.meta_path.insert(0, absent.Finder())

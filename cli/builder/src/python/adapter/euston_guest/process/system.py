@@ -102,17 +102,6 @@ def patch_os(module: Any) -> None:
     module.getpid, module.getppid = staticmethod(lambda: process_id), staticmethod(lambda: 1)
 
 
-def patch_tarfile(module: Any) -> None:
-    """Here even root cannot give a file away, and after that error tarfile would silently omit the mode and the time."""
-    chown = module.TarFile.chown
-
-    def try_chown(*args: Any, **options: Any) -> None:
-        with contextlib.suppress(module.ExtractError):
-            chown(*args, **options)
-
-    module.TarFile.chown = try_chown
-
-
 def patch_signal(module: Any) -> None:
     install = module.signal
 
@@ -142,4 +131,4 @@ def patch_time(module: Any) -> None:
     module.process_time, module.process_time_ns = module.monotonic, module.monotonic_ns
 
 
-PATCHES = {"os": patch_os, "signal": patch_signal, "tarfile": patch_tarfile, "time": patch_time}
+PATCHES = {"os": patch_os, "signal": patch_signal, "time": patch_time}
