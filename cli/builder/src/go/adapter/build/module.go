@@ -117,7 +117,8 @@ func completeModule(core []byte, omitNames bool) ([]byte, error) {
 	addAllocator(all, imports)
 	module := []byte(moduleHeader)
 	for _, s := range all {
-		if omitNames && s.customName() == "name" {
+		// Of Go's custom sections, a node uses only the names, for the place of a trap. Go's own traces come from its data.
+		if s.id == customSection && (omitNames || s.customName() != "name") {
 			continue
 		}
 		count := number(s.count)

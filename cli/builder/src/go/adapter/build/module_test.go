@@ -18,6 +18,15 @@ func TestOnlyAWholeModuleIsAccepted(t *testing.T) {
 	}
 }
 
+func TestOnlyTheNamesAreKeptOfTheCustomSections(t *testing.T) {
+	for _, omitNames := range []bool{false, true} {
+		module, err := completeModule([]byte(emptyModule+"\x00\x0b\x0ago:buildid"), omitNames)
+		if err != nil || bytes.Contains(module, []byte("go:buildid")) || bytes.Contains(module, []byte("runtime.checkAtJump")) == omitNames {
+			t.Errorf("%v: %q, %v", omitNames, module[:min(len(module), 200)], err)
+		}
+	}
+}
+
 func FuzzACompletedModuleHasWholeSections(f *testing.F) {
 	random := rand.New(rand.NewPCG(6, 4))
 	for range 200 {
