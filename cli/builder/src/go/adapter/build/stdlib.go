@@ -80,6 +80,9 @@ var edits = []edit{
 	{"syscall/ztypes_linux_amd64.go", `(?s)(^type Stat_t .*?)X__pad0 +int32(.*?)X__unused +\[3\]int64`, "${1}Filetype Filetype${2}Atime, Mtime, Ctime uint64"},
 	{"internal/poll/fd_unix.go", `(?s)(^func \(fd \*FD\) Read\(.*?)fd\.pd\.prepareRead\(fd\.isFile\)`, "${1}fd.prepareStreamRead()"},
 
+	// The host computes AES-GCM, so TLS prefers it to ChaCha20.
+	{"crypto/tls/cipher_suites.go", `^\thasAESGCMHardwareSupport = `, "${0}true || "},
+
 	// Most images have a user for this call, and libraries fail without one.
 	{"os/user/lookup_stubs.go", `^\tswitch runtime\.GOOS \{`, `if u.Username == "" { u.Username = syscall.EustonUserName() }; $0`},
 	{"os/user/lookup_stubs.go", `^\t"strconv"`, `$0; "syscall"`},

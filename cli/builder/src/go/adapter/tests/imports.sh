@@ -18,7 +18,7 @@ toolchain=$(EUSTON_CACHE=$fetched/cache npm_config_cache=$fetched/npm node --inp
     console.log(installToolchain());')
 wasi=$(cargo metadata --quiet --locked --format-version 1 --filter-platform host-tuple | grep -o '[^"]*/wasmtime-wasi-[0-9.]*/' | head -n 1)
 mkdir -p "$work/wit/deps"
-cp "$wasi"src/p2/wit/deps/*.wit node/sandbox/wit/files.wit node/sandbox/wit/process.wit node/sandbox/wit/databases/deps/spin-sqlite-3.wit "$work/wit/deps"
+cp "$wasi"src/p2/wit/deps/*.wit node/sandbox/wit/ciphers.wit node/sandbox/wit/files.wit node/sandbox/wit/process.wit node/sandbox/wit/databases/deps/spin-sqlite-3.wit "$work/wit/deps"
 cp "$build/imports.wit" "$work/wit"
 printf '\0asm\1\0\0\0' >"$work/empty.wasm"
 "$toolchain/node_modules/.bin/jco" embed "$work/empty.wasm" --wit "$work/wit" -o "$work/imports.wasm"
