@@ -117,9 +117,23 @@ def converse(project: Project, command: list[str], steps: list[tuple[str, str]])
     return shown
 
 
+READ_DURING_TRANSACTION = """
+import sqlite3, threading
+writer = sqlite3.connect("db.sqlite3")
+writer.execute("CREATE TABLE IF NOT EXISTS drafts (text)")
+writer.execute("INSERT INTO drafts VALUES ('uncommitted')")
+def read(mode):
+    print(*sqlite3.connect(f"file:db.sqlite3?mode={mode}", uri=True).execute("SELECT count(*) FROM drafts").fetchone())
+for mode in ("rw", "ro"):
+    (thread := threading.Thread(target=read, args=[mode])).start()
+    thread.join()
+"""
+
+
 def administration(project: Project) -> None:
     with project.deployed("admin", "web.py:app", "release.command = 'alembic upgrade head'\nstores.sqlite-files = {'db.sqlite3' = 'default'}"):
         assert "orders (head)" in output(project.execute("admin", "alembic", "current"))
+        assert output(project.execute("admin", "python", "-c", READ_DURING_TRANSACTION)) == "0\n0\n"
         assert "Applying auth.0001_initial... OK" in output(project.run(project.euston, "app", "run", "--", "manage.py", "migrate"))
         steps = [("Username", "ann"), ("Email", "ann@example.com"), ("Password:", "not shown"), ("(again):", "not shown"), ("successfully", "")]
         shown = converse(project, ["manage.py", "createsuperuser"], steps)

@@ -27,6 +27,8 @@ T = TypeVar("T")
 LOCK_SECONDS = 10
 PUBLISH_SECONDS = 30
 READS = ("SELECT", "VALUES", "EXPLAIN")
+# These belong to one connection, so they need not wait for another one's transaction.
+SETTING = re.compile(r"\s*PRAGMA\s+(foreign_keys|busy_timeout|query_only)\s*=\s*\w+[\s;]*", re.IGNORECASE)
 QUERY_ONLY = re.compile(r"\s*PRAGMA\s+query_only\s*[=(]\W*(\w+)", re.IGNORECASE)
 
 
@@ -60,7 +62,7 @@ class Session(stores.Database):
     def obstacle(self, sql: str) -> "Session | None":
         if self.rollback:
             return self if self.is_foreign() else None
-        if self.is_read_only or not self.in_transaction or analyze(sql).verb in READS or not (position() or SCHEDULER.running):
+        if self.is_read_only or not self.in_transaction or analyze(sql).verb in READS or SETTING.fullmatch(sql) or not (position() or SCHEDULER.running):
             return None
         return next((other for other in self.in_transaction if other.label == self.label and not other.is_read_only), None)
 
