@@ -3,6 +3,7 @@
 //   node run.mjs NODE_SOURCE PROJECT [MODULE...]
 //
 // It needs `euston`, `kubectl` and `unshare`. PROJECT is a scratch directory, and gets the output of each failed test in .failures.json.
+// A MODULE may be any start of a file's name after `test-`. The variable TEST_SECONDS replaces the time limit of 30 s.
 
 import { execFile, execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -12,7 +13,7 @@ import { inParallel } from "../harness.mjs";
 const MODULES = "assert async-local-storage buffer console crypto diagnostics-channel dns event fs http net os path perf process querystring readline stream string-decoder timers tls url util vm webcrypto zlib".split(" ");
 /** Node.js's internals and test runner, other processes and threads, and servers. */
 const OUT_OF_SCOPE = /^\/\/ Flags:|require\('(node:)?(internal\/|_|child_process|cluster|dgram|domain|inspector|test'|worker_threads)|createServer|\bServer\(|common\/(child_process|internet)|spawnPromisified/m;
-const TEST_MILLISECONDS = 30_000;
+const TEST_MILLISECONDS = 1000 * Number(process.env.TEST_SECONDS ?? 30);
 
 const [source, project] = process.argv.slice(2, 4).map((path) => resolve(path));
 const modules = process.argv.length > 4 ? process.argv.slice(4) : MODULES;
@@ -56,6 +57,7 @@ await inParallel(chosen, 2, async (test) => {
   // A test that also fails in Node.js needs more of its harness than this one has.
   test.outcome = !failure ? "passed" : (await failureOf(["unshare", "--map-root-user", "--net", process.execPath, test.path])) ? "skipped" : "failed";
   if (test.outcome === "failed") failures[test.path] = failure;
+  if (failure?.endsWith("timeout")) console.error(`${test.path} exceeded the time limit`);
 });
 writeFileSync(join(project, ".failures.json"), JSON.stringify(failures, null, 2));
 

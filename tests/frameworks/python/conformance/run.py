@@ -42,7 +42,7 @@ def forward(lines: IO[bytes], reports: queue.Queue[Any]) -> None:
     reports.put(["ended", "", last.decode(errors="replace")])
 
 
-def run_from(suite: str, first: int, results: dict[str, list[str]]) -> int | None:
+def run_from(suite: str, first: int, seconds: float, results: dict[str, list[str]]) -> int | None:
     """Returns where to continue, if a test has ended the process or has not returned."""
     reports: queue.Queue[Any] = queue.Queue()
     with subprocess.Popen([*GUEST, suite, str(first)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
@@ -51,7 +51,7 @@ def run_from(suite: str, first: int, results: dict[str, list[str]]) -> int | Non
         try:
             while True:
                 try:
-                    kind, subject, text = reports.get(timeout=TEST_SECONDS if following else START_SECONDS)
+                    kind, subject, text = reports.get(timeout=seconds if following else START_SECONDS)
                 except queue.Empty:
                     kind, subject, text = "ended", "", "timed out"
                 if kind == "finished":
@@ -68,11 +68,11 @@ def run_from(suite: str, first: int, results: dict[str, list[str]]) -> int | Non
             reader.join()
 
 
-def run_suite(suite: str, directory: Path) -> None:
+def run_suite(suite: str, seconds: float, directory: Path) -> None:
     results: dict[str, list[str]] = {}
     first: int | None = 0
     while first is not None:
-        first = run_from(suite, first, results)
+        first = run_from(suite, first, seconds, results)
     (directory / f"{suite}.json").write_text(json.dumps(results, indent=1))
     counts = Counter(outcome for outcome, _ in results.values())
     print(f"| `{suite}` | {len(results)} | {counts['passed']} | {counts['failed']} | {counts['skipped']} |", flush=True)
@@ -84,6 +84,7 @@ def main() -> None:
     parser.add_argument("library", type=Path, help="the directory that has CPython 3.14's package `test`")
     parser.add_argument("output", type=Path, help="for the project, and the outcome of each test")
     parser.add_argument("--only", nargs="+", default=SUITES)
+    parser.add_argument("--seconds", type=float, default=TEST_SECONDS, help="the time limit of each test")
     options = parser.parse_args()
     project, euston = options.output / "project", options.euston.resolve()
     project.mkdir(parents=True, exist_ok=True)
@@ -96,7 +97,7 @@ def main() -> None:
             subprocess.run(command, cwd=project, check=True, timeout=3 * START_SECONDS)
         print("| Module | Tests | Passed | Failed | Skipped |\n| --- | ---: | ---: | ---: | ---: |")
         with ThreadPoolExecutor(6) as pool:
-            list(pool.map(lambda suite: run_suite(suite, options.output), options.only))
+            list(pool.map(lambda suite: run_suite(suite, options.seconds, options.output), options.only))
     finally:
         subprocess.run([euston, "app", "delete", "--yes", "cpython"], cwd=project, check=False, timeout=START_SECONDS)
 
