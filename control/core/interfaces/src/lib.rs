@@ -24,7 +24,7 @@ pub const DENIED_PREFIX: &str = "denied-";
 /// The sandbox module that implements an interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Provider {
-    /// The parts of WASI that wasmtime implements: streams, stdio, clocks, random numbers, files and HTTP. Also Spin 1's HTTP client, over the last, `euston:process` and `euston:files`.
+    /// The parts of WASI that wasmtime implements: streams, stdio, clocks, random numbers, files and HTTP. Also Spin 1's HTTP client, over the last, and the interfaces of the namespace `euston`.
     Wasi,
     /// `wasi:sockets` on the pod network.
     Sockets,

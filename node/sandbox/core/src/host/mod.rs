@@ -2,6 +2,7 @@
 
 mod arguments;
 pub(crate) mod blobstore;
+mod ciphers;
 mod config;
 pub mod databases;
 pub(crate) mod environment;
@@ -47,7 +48,9 @@ type HasGuest = HasSelf<Guest>;
 
 fn link(provider: Provider, linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     match provider {
-        Provider::Wasi => wasi::link(linker).and_then(|()| process::link(linker)),
+        Provider::Wasi => [wasi::link, process::link, ciphers::link]
+            .iter()
+            .try_for_each(|link| link(linker)),
         Provider::Sockets => sockets::add_to_linker(linker),
         Provider::Config => config::link(linker),
         Provider::Messaging => messaging::link(linker),
