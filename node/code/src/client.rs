@@ -12,8 +12,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::wire;
 
-/// The limit for one call, including the wait for a server's compiler.
+/// The limit for one call, including the wait for a server's compiler, for each [`CALL_BYTES`] of the binary.
 const CALL_MAX: Duration = Duration::from_secs(5 * 60);
+const CALL_BYTES: usize = 16 << 20;
 /// The pause before asking again for code that is being compiled.
 const POLL: Duration = Duration::from_millis(50);
 const ERROR_BYTES_MAX: usize = 4 << 10;
@@ -70,9 +71,14 @@ impl CodeClient {
     }
 }
 
-async fn bounded(call: impl Future<Output = Result<Option<Bytes>, String>>) -> Option<Bytes> {
-    let late = |_| Err(format!("it was not ready within {CALL_MAX:?}"));
-    let code = timeout(CALL_MAX, call).await.unwrap_or_else(late);
+async fn bounded(
+    request: &CodeRequest,
+    call: impl Future<Output = Result<Option<Bytes>, String>>,
+) -> Option<Bytes> {
+    let parts = request.wasm.len().div_ceil(CALL_BYTES).max(1);
+    let limit = CALL_MAX.saturating_mul(parts.try_into().unwrap_or(u32::MAX));
+    let late = |_| Err(format!("it was not ready within {limit:?}"));
+    let code = timeout(limit, call).await.unwrap_or_else(late);
     code.inspect_err(|error| tracing::warn!(error, "cannot get compiled code from a server"))
         .ok()?
 }
@@ -80,13 +86,13 @@ async fn bounded(call: impl Future<Output = Result<Option<Bytes>, String>>) -> O
 #[async_trait]
 impl CodeSource for CodeClient {
     async fn find(&self, request: &CodeRequest) -> Option<Bytes> {
-        bounded(self.download(request.key)).await
+        bounded(request, self.download(request.key)).await
     }
 
     async fn compile(&self, request: &CodeRequest) -> Option<Bytes> {
         if request.wasm.len() > wire::WASM_BYTES_MAX {
             return None;
         }
-        bounded(self.upload(request)).await
+        bounded(request, self.upload(request)).await
     }
 }

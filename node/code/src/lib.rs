@@ -4,6 +4,7 @@
 //! accepts only code that the cluster's CA has signed. On any failure the node compiles by itself.
 
 mod client;
+mod memory;
 mod peers;
 mod service;
 mod wire;

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
 
 use crate::peers::{Located, Peers, rank};
-use crate::wire;
+use crate::{memory, wire};
 
 const NODES: &str = "system:nodes";
 const MASTERS: &str = "system:masters";
@@ -134,6 +134,13 @@ impl CodeService {
                 Located::Nowhere(available) => servers = available,
             }
         }
+        let bytes = announced(&body, wire::WASM_BYTES_MAX);
+        // A server that cannot compile the binary can still pass it on.
+        require_memory(if forwarded {
+            memory::to_compile(bytes)
+        } else {
+            bytes
+        })?;
         let job = CodeRequest {
             key,
             cpu_features: features.to_owned(),
@@ -164,6 +171,9 @@ impl CodeService {
             .await?;
         let job = checked.map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, error.to_string()))?;
         let (key, lane) = (job.key, usize::from(job.wasm.len() >= LARGE_BYTES));
+        if !self.is_compiling(&key) {
+            require_memory(memory::to_compile(job.wasm.len() as u64))?;
+        }
         match &mut self.jobs.lock()[lane] {
             Some(running) if *running == key => return Ok(()),
             Some(_) => return Err(busy()),
@@ -200,6 +210,7 @@ impl CodeService {
     async fn put(self: &Arc<Self>, key: CodeKey, request: Request) -> Result<(), Rejection> {
         let _upload = self.upload_permit(true).await?;
         let (head, body) = request.into_parts();
+        require_memory(announced(&body, wire::CODE_BYTES_MAX))?;
         let code = wire::read_signed(self.authority.trust().pem(), key, &head.headers, body).await;
         let code = code.map_err(bad_request)?;
         let stored = self
@@ -257,6 +268,21 @@ async fn dispatch(
         _ => StatusCode::METHOD_NOT_ALLOWED,
     };
     Ok(status.into_response())
+}
+
+/// The size of a body, or 0 if it is unknown. One above `bytes_max` is rejected when it is read.
+fn announced(body: &Body, bytes_max: usize) -> u64 {
+    http_body::Body::size_hint(body)
+        .lower()
+        .min(bytes_max as u64)
+}
+
+fn require_memory(bytes: u64) -> Result<(), Rejection> {
+    let reason = || format!("the server cannot spare {} MiB of memory", bytes >> 20);
+    match memory::has_room(bytes) {
+        true => Ok(()),
+        false => Err((StatusCode::TOO_MANY_REQUESTS, reason())),
+    }
 }
 
 fn bad_request(reason: String) -> Rejection {

@@ -3,8 +3,8 @@
 //! | Method | Caller | Responses |
 //! | --- | --- | --- |
 //! | GET, HEAD | node or server | 200 with the code and its signature; 202 while it is compiled; 204 if there is none |
-//! | POST, with the binary | node or server | 202 if it is compiled or being compiled; 422 if it cannot be; 429 if the compilers are busy |
-//! | PUT, with signed code | server | 201 |
+//! | POST, with the binary | node or server | 202 if it is compiled or being compiled; 422 if it cannot be; 429 if the compilers are busy or lack the memory |
+//! | PUT, with signed code | server | 201; 429 if it lacks the memory |
 //!
 //! Any other response means that the server does not offer this. That is why a miss is not 404.
 
@@ -26,8 +26,8 @@ pub(crate) const CPU_FEATURES: &str = "euston-cpu-features";
 pub(crate) const FORWARDED: &str = "euston-forwarded";
 
 /// Larger binaries are compiled by each node.
-pub(crate) const WASM_BYTES_MAX: usize = 64 << 20;
-pub(crate) const CODE_BYTES_MAX: usize = 512 << 20;
+pub(crate) const WASM_BYTES_MAX: usize = 256 << 20;
+pub(crate) const CODE_BYTES_MAX: usize = 1 << 30;
 /// The longest pause within a body.
 const STALL_MAX: Duration = Duration::from_secs(10);
 

@@ -37,6 +37,12 @@ impl Memory {
         }
     }
 
+    /// What optional work may take. It leaves an eighth of the capacity, and at least 256 MiB, for the process to grow.
+    pub fn spare(self) -> u64 {
+        let reserve = (self.capacity / 8).max(256 << 20);
+        self.available.saturating_sub(reserve)
+    }
+
     fn within(meminfo: &str, cgroups: &[PathBuf]) -> Self {
         let bytes = |name| field(meminfo, name).map(|kib| kib.saturating_mul(1024));
         let capacity = bytes("MemTotal:").or_else(physical_memory);

@@ -168,6 +168,8 @@ fn code() -> Config {
         .wasm_threads(false)
         .parallel_compilation(true)
         .memory_init_cow(true)
+        // Traps are reported by function. The map of instructions would only enlarge the code and the compiler's memory.
+        .generate_address_map(false)
         .wasm_backtrace_max_frames(Some(BACKTRACE_FRAMES))
         .max_wasm_stack(GUEST_STACK_BYTES)
         .async_stack_size(STACK_BYTES);

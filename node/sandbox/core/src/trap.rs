@@ -99,11 +99,10 @@ fn place(error: &wasmtime::Error) -> String {
     let Some(trace) = error.downcast_ref::<WasmBacktrace>() else {
         return String::new();
     };
-    // Its text has demangled names: lines of `  0:  0x1234 - module!function`.
+    // Its text has demangled names: lines of `  0: module!function`.
     let text = trace.to_string();
     let names: Vec<String> = text
         .lines()
-        .filter_map(|line| line.split_once(" - ").map(|(_, place)| place))
         .filter_map(|place| {
             place
                 .split_once('!')

@@ -349,7 +349,7 @@ pub const ALLOWED: &[Rule] = &[
     ),
     (
         "euston-code",
-        &["euston-sandbox", "euston-tls"],
+        &["euston-platform", "euston-sandbox", "euston-tls"],
         "servers compile with the engine that nodes run",
     ),
     (

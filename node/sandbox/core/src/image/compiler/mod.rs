@@ -13,6 +13,7 @@ use crate::error::ImageError;
 use crate::image::compile::{Job, LAST_NICENESS, Need, Tier};
 use crate::plan::Machine;
 use euston_platform::confinement::{self, Support};
+use euston_platform::resources::Memory;
 use rustix::process::{Pid, Signal, setpriority_process};
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
@@ -77,7 +78,11 @@ impl Compiler {
     /// [`ImageError::Io`] if a retry may succeed; other errors are caused by the image.
     pub(crate) fn compile(&self, job: &Job<'_>) -> Result<CompilerOutput, ImageError> {
         report_confinement();
-        let bounds = self.bounds(job.wasm.len(), Machine::detect().memory_bytes);
+        let mut bounds = self.bounds(job.wasm.len(), Machine::detect().memory_bytes);
+        if job.cpu_features.is_some() {
+            // The other machine can compile by itself, and this one has a store.
+            bounds.memory_bytes = bounds.memory_bytes.min(Memory::read().spare());
+        }
         let (socket, theirs) = UnixStream::pair().map_err(cannot_start)?;
         // One expression, because the `Command` keeps the child's end of the socket open until it
         // is dropped.
