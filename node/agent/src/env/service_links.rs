@@ -14,6 +14,8 @@ use std::sync::Arc;
 const NAMESPACES_MAX: usize = 1024;
 /// A namespace with more changed Services since its last container is evicted.
 const CHANGED_MAX: usize = 4096;
+/// The namespace and name of the API's Service, whose variables every container gets.
+const API: (&str, &str) = ("default", "kubernetes");
 
 /// The variables of each namespace.
 #[derive(Default, Clone)]
@@ -39,7 +41,9 @@ impl ServiceLinks {
 
     fn changed(&self, service: ObjectKey) {
         let mut known = self.0.lock();
-        if let Some(cached) = known.get_mut(&*service.namespace)
+        if (&*service.namespace, &*service.name) == API {
+            known.clear();
+        } else if let Some(cached) = known.get_mut(&*service.namespace)
             && cached.changed.insert(service.name)
             && cached.changed.len() > CHANGED_MAX
         {
@@ -47,7 +51,13 @@ impl ServiceLinks {
         }
     }
 
-    /// The current variables of a namespace.
+    /// The variables for a pod with `enableServiceLinks: false`.
+    pub(crate) fn of_api(&self, table: &ServiceTable) -> SharedEnv {
+        // No Service has an empty namespace.
+        self.of("", table)
+    }
+
+    /// The current variables of a namespace. Its own Service `kubernetes` hides that of the API.
     pub(crate) fn of(&self, namespace: &str, table: &ServiceTable) -> SharedEnv {
         let mut known = self.0.lock();
         if known.len() >= NAMESPACES_MAX && !known.contains_key(namespace) {
@@ -68,6 +78,11 @@ impl ServiceLinks {
                 Some(service) => cached.links.insert(name, variables(&service.def)),
                 None => cached.links.remove(&name),
             };
+        }
+        if !cached.links.contains_key(API.1)
+            && let Some(api) = table.by_name(API.0, API.1)
+        {
+            cached.links.insert(API.1.into(), variables(&api.def));
         }
         cached.links.clone()
     }
@@ -158,5 +173,38 @@ mod tests {
             ["a-tin"]
         );
         assert!(links.of("other", &table).is_empty());
+    }
+
+    #[test]
+    fn every_container_gets_the_address_of_the_api() {
+        let (table, links) = (ServiceTable::new("n1"), ServiceLinks::default());
+        let apply = |namespace: &str, name: &str, ip: &str| {
+            let service = json!({
+                "metadata": {"namespace": namespace, "name": name},
+                "spec": {"clusterIP": ip, "ports": [{"port": 443}]},
+            });
+            table.apply_service(&serde_json::from_value(service).unwrap());
+            links.changed(ObjectKey::new(namespace, name));
+        };
+        let hosts = |env: SharedEnv| -> Vec<String> {
+            let all = env.values().flat_map(|variables| variables.iter());
+            all.filter(|(name, _)| name.ends_with("_HOST"))
+                .map(|(name, ip)| format!("{name}={ip}"))
+                .collect()
+        };
+        let check = |in_shop: &str, without_links: &str| {
+            let expect = |ip| [format!("KUBERNETES_SERVICE_HOST={ip}")];
+            assert_eq!(hosts(links.of("shop", &table)), expect(in_shop));
+            assert_eq!(hosts(links.of_api(&table)), expect(without_links));
+        };
+        assert!(links.of("shop", &table).is_empty());
+        apply("default", "web", "10.96.0.9");
+        apply("default", "kubernetes", "10.96.0.1");
+        check("10.96.0.1", "10.96.0.1");
+        apply("shop", "kubernetes", "10.96.0.7");
+        check("10.96.0.7", "10.96.0.1");
+        table.remove_service("shop", "kubernetes");
+        links.changed(ObjectKey::new("shop", "kubernetes"));
+        check("10.96.0.1", "10.96.0.1");
     }
 }

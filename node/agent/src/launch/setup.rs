@@ -17,7 +17,7 @@ use euston_client::reference;
 use euston_runtime::Limits;
 use euston_runtime::disk::on_disk;
 use euston_sandbox::space::Space;
-use euston_sandbox::{HostDir, LazyPopulator, Mount, SharedEnv, Sharing};
+use euston_sandbox::{HostDir, LazyPopulator, Mount, Sharing};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{ConfigMapProjection, Container, Pod, PodSpec, VolumeMount};
 use std::net::IpAddr;
@@ -212,7 +212,7 @@ pub(super) async fn environment(
     }))
     .await?;
     let links = match spec.enable_service_links {
-        Some(false) => SharedEnv::default(),
+        Some(false) => launcher.links.of_api(launcher.net.table()),
         _ => launcher.links.of(namespace(pod), launcher.net.table()),
     };
     let sources: Sources = found.into_iter().collect();
