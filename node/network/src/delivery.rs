@@ -42,11 +42,12 @@ const NO_STANDBY: &str = "there is no pod and no warm standby";
 
 /// What listens on a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Listener {
+pub enum Listener {
     /// An HTTP component: it takes requests.
     Http,
     /// A guest that accepts connections.
     Socket,
+    /// Nothing, or an HTTP component that is starting.
     None,
 }
 

@@ -74,6 +74,7 @@ mod workload;
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::delivery::Listener;
     pub use crate::event::{
         DELIVERY_WAIT_MAX, EVENT_OPTIONS, EVENT_WAIT_MAX, EventDelivery, EventOutcome, EventRole,
     };
@@ -81,6 +82,7 @@ pub mod internal {
     pub use crate::gateway::{
         AccessLog, ExactPaths, PasswordSlot, RouteKey, Sockets, update_routes,
     };
+    pub use crate::podnet::listener_of;
     pub use crate::table::{CallClass, FIRST_CALLS, FirstCalls};
 }
 

@@ -4,6 +4,7 @@ mod at_rest;
 mod audit;
 mod least_privilege;
 mod oidc;
+mod pod_tls;
 mod prune;
 mod push_rights;
 mod routes;

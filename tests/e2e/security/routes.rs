@@ -159,6 +159,7 @@ const SERVER: &[(&str, &str, Open)] = &[
 
 const NODE: &[(&str, &str, Open)] = &[
     ("GET POST", "/attach/default/victim/a", Administrator),
+    ("GET", "/connect/default/victim/80", Administrator),
     ("GET", "/containerLogs/default/victim/a", Administrator),
     (
         "POST",

@@ -5,6 +5,7 @@
 //! - `wires udp PORT`: sends datagrams back in capitals;
 //! - `wires switch PORT`: agrees to every request for another protocol, and sends back in capitals what it is told then;
 //! - `wires web HOST`: responds to HTTP requests on `$PORT` with `$STATUS` and `$NAME`;
+//! - `wires relay PORT HOST:PORT`: relays each connection to another address;
 //! - `wires get HOST:PORT`: prints the response to an HTTP request;
 //! - `wires tell HOST:PORT BYTES`: sends so many bytes, says that this was all, and prints the answer;
 //! - `wires push HOST:PORT`: writes without waiting until nothing more is taken, and prints how much was;
@@ -13,13 +14,14 @@
 //! - `wires greedy`: takes ports until it is refused, and connects to itself as often as it may;
 //! - `wires name NAME`: prints the addresses of a name.
 
+mod relay;
 mod web;
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
 use std::time::Duration;
 
-const USAGE: &str = "usage: wires count|deaf|udp|switch PORT, wires web HOST, wires get|tell|push|ask|crowd HOST:PORT [..], wires greedy, wires name NAME";
+const USAGE: &str = "usage: wires count|deaf|udp|switch PORT, wires web HOST, wires relay PORT HOST:PORT, wires get|tell|push|ask|crowd HOST:PORT [..], wires greedy, wires name NAME";
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -30,6 +32,7 @@ fn main() {
         ["udp", port] => echo(port),
         ["switch", port] => switch(port),
         ["web", host] => web::serve(host),
+        ["relay", port, to] => listen(port).and_then(|listener| relay::serve(&listener, to)),
         ["get", to] => web::get(to),
         ["tell", to, bytes] => tell(to, bytes),
         ["push", to] => push(to),

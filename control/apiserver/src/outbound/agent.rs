@@ -5,10 +5,14 @@ use std::time::Duration;
 
 use euston_kinds::FromJson;
 use euston_model::error::{ApiError, Result};
+use euston_streams::UNDELIVERED;
+use euston_tls::internal::{POD_SOCKET, Stream};
 use euston_tls::{ClientBody, HttpsClient};
+use http::header::{CONNECTION, UPGRADE};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
 use k8s_openapi::api::core::v1::Node;
 
 use crate::resources::table::Table;
@@ -117,6 +121,34 @@ impl<'a> Agent<'a> {
             .await
     }
 
+    /// Opens a connection to a socket of a pod. `None` if the port has an HTTP component, or the node is older than 0.5.0.
+    ///
+    /// # Errors
+    /// As for [`Agent::send`], and why the node has refused.
+    pub async fn connect(
+        &self,
+        namespace: &str,
+        pod: &str,
+        port: u16,
+    ) -> Result<Option<Box<dyn Stream>>> {
+        let what = format!("connecting to pod {pod:?}");
+        let request = Request::get(format!("/connect/{namespace}/{pod}/{port}"))
+            .header(CONNECTION, "upgrade")
+            .header(UPGRADE, POD_SOCKET)
+            .body(ClientBody::default())
+            .map_err(ApiError::internal)?;
+        let answer = self.upgrade(request, &what).await?;
+        let is_refused = answer.headers().contains_key(UNDELIVERED);
+        match answer.status() {
+            StatusCode::SWITCHING_PROTOCOLS => {
+                let upgraded = self.answer(hyper::upgrade::on(answer), ANSWER_TIMEOUT, &what);
+                Ok(Some(Box::new(TokioIo::new(upgraded.await?))))
+            }
+            StatusCode::NO_CONTENT | StatusCode::NOT_FOUND if !is_refused => Ok(None),
+            _ => Err(self.refusal(answer, &what).await),
+        }
+    }
+
     fn addressed(&self, mut request: Request<ClientBody>) -> Result<Request<ClientBody>> {
         let path = request.uri().path_and_query().map_or("/", |p| p.as_str());
         let uri = format!("https://{}{path}", self.address);
@@ -124,12 +156,12 @@ impl<'a> Agent<'a> {
         Ok(request)
     }
 
-    async fn answer<E: std::fmt::Display>(
+    async fn answer<T, E: std::fmt::Display>(
         &self,
-        answer: impl Future<Output = std::result::Result<http::Response<Incoming>, E>>,
+        answer: impl Future<Output = std::result::Result<T, E>>,
         within: Duration,
         what: &str,
-    ) -> Result<http::Response<Incoming>> {
+    ) -> Result<T> {
         let node = self.node;
         tokio::time::timeout(within, answer)
             .await

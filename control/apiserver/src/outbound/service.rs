@@ -15,16 +15,22 @@ use crate::resources::table::Table;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Endpoint {
     /// A pod, reached through its node.
-    Pod {
-        /// Where it runs.
-        node: String,
-        /// Its name.
-        pod: String,
-        /// Its port.
-        port: u16,
-    },
+    Pod(PodPort),
     /// An address outside the cluster.
     Outside(SocketAddr),
+}
+
+/// A port of a pod.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct PodPort {
+    /// Where the pod runs.
+    pub node: String,
+    /// Its name.
+    pub pod: String,
+    /// Distinguishes it from an earlier pod of that name.
+    pub uid: Option<String>,
+    /// The port.
+    pub port: u16,
 }
 
 /// The EndpointSlices of a Service.
@@ -87,10 +93,15 @@ pub fn endpoints(
             }
             let target = endpoint.target_ref.as_ref();
             let pod = target.filter(|target| target.kind.as_deref() == Some("Pod"));
-            let pod = pod.and_then(|target| target.name.clone());
+            let pod = pod.and_then(|target| Some((target.name.clone()?, target.uid.clone())));
             let address = || endpoint.addresses.first()?.parse::<IpAddr>().ok();
             found.extend(match (endpoint.node_name.clone(), pod) {
-                (Some(node), Some(pod)) => Some(Endpoint::Pod { node, pod, port }),
+                (Some(node), Some((pod, uid))) => Some(Endpoint::Pod(PodPort {
+                    node,
+                    pod,
+                    uid,
+                    port,
+                })),
                 // The pod is not scheduled yet.
                 (None, Some(_)) => None,
                 (_, None) => address().map(|ip| Endpoint::Outside(SocketAddr::new(ip, port))),
@@ -131,7 +142,12 @@ mod tests {
                         let (node, pod) = ("n".to_owned(), "a".to_owned());
                         let outside = SocketAddr::from(([192, 0, 2, 1], port));
                         vec![
-                            Endpoint::Pod { node, pod, port },
+                            Endpoint::Pod(PodPort {
+                                node,
+                                pod,
+                                uid: None,
+                                port,
+                            }),
                             Endpoint::Outside(outside),
                         ]
                     });

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use euston_kinds::FromJson;
+use euston_streams::UNDELIVERED;
+use euston_tls::internal::PodClient;
 use euston_tls::{ClientBody, HttpsClient, Identity, TlsError};
 use http::header::{ACCEPT, CONTENT_TYPE, UPGRADE};
-use http::{Request, Uri};
+use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use k8s_openapi::ByteString;
@@ -18,7 +20,8 @@ use rand::seq::IndexedRandom;
 use tokio::sync::OnceCell;
 
 use super::agent::Agent;
-use super::service::{self, Endpoint};
+use super::pods::{Pods, Sent};
+use super::service::{self, Endpoint, PodPort};
 use crate::resources::table::Table;
 use crate::storage::ObjectKey;
 
@@ -32,6 +35,8 @@ pub struct WebhookClient {
     destination: Destination,
     /// The TLS client. `None` selects the shared client that trusts the system's CAs.
     client: Option<Result<HttpsClient, String>>,
+    /// TLS to the pods of its Service. Without trust settings, they are called over HTTP.
+    pods: Option<Result<Pods, String>>,
 }
 
 enum Destination {
@@ -54,6 +59,8 @@ impl WebhookClient {
             };
             client.map_err(unusable)
         });
+        let pods = service.as_ref().zip(trusted(ca_bundle));
+        let pods = pods.map(|(service, pem)| verified_pods(service, pem, None));
         let destination = match service {
             Some(service) => Destination::Service(service),
             None => Destination::Url(url.unwrap_or_default().to_owned()),
@@ -61,6 +68,7 @@ impl WebhookClient {
         WebhookClient {
             destination,
             client,
+            pods,
         }
     }
 
@@ -79,9 +87,16 @@ impl WebhookClient {
         } else {
             Some(HttpsClient::trusting(identity).map_err(unusable))
         };
+        let pods = if verified {
+            trusted(ca_bundle).map(|pem| verified_pods(&service, pem, identity))
+        } else {
+            let client = PodClient::trusting(&host(&service), identity).map_err(unusable);
+            Some(client.map(|client| Pods::new(client, None)))
+        };
         WebhookClient {
             destination: Destination::Service(service),
             client,
+            pods,
         }
     }
 
@@ -109,6 +124,22 @@ impl WebhookClient {
 fn trusted(ca_bundle: Option<&ByteString>) -> Option<Result<&str, String>> {
     let bundle = ca_bundle.filter(|bundle| !bundle.0.is_empty())?;
     Some(std::str::from_utf8(&bundle.0).map_err(|error| error.to_string()))
+}
+
+/// An unusable bundle must not stop calls to pods that serve HTTP.
+fn verified_pods(
+    service: &ServiceReference,
+    pem: Result<&str, String>,
+    identity: Option<&Identity>,
+) -> Result<Pods, String> {
+    let name = host(service);
+    match pem.and_then(|pem| PodClient::verifying(pem, &name, identity).map_err(unusable)) {
+        Ok(client) => Ok(Pods::new(client, None)),
+        Err(why) => {
+            let client = PodClient::trusting(&name, None).map_err(unusable)?;
+            Ok(Pods::new(client, Some(why)))
+        }
+    }
 }
 
 fn unusable(error: TlsError) -> String {
@@ -166,7 +197,14 @@ impl Caller {
             let body = body.await.map_err(|error| error.to_string())?.to_bytes();
             if !status.is_success() {
                 let said: String = String::from_utf8_lossy(&body).chars().take(200).collect();
-                return Err(format!("it responded with {status}: {}", said.trim()));
+                let may_need_tls = to.service().is_some()
+                    && to.pods.is_none()
+                    && matches!(status, StatusCode::BAD_REQUEST | StatusCode::BAD_GATEWAY);
+                let hint = match may_need_tls {
+                    true => " (without a caBundle, pods are called over HTTP)",
+                    false => "",
+                };
+                return Err(format!("it responded with {status}: {}{hint}", said.trim()));
             }
             Ok(body)
         };
@@ -235,22 +273,50 @@ impl Caller {
                 let uri = format!("https://{authority}{path}");
                 self.over_tls(to, at(request, &uri)?).await
             }
-            // Pods serve plain HTTP. The connection to their node uses TLS.
-            ServiceRoute::Pod { node, pod, port } => {
-                let agent = Agent::of(&self.table, self.nodes.as_ref(), &node);
-                let agent = agent.map_err(|error| error.message)?;
-                let uri = format!("/proxy/{}/{pod}/{port}{path}", service.namespace);
-                let what = format!("calling pod {pod:?}");
-                // Let the caller's timeout expire first.
-                let within = within + Duration::from_secs(1);
-                let request = at(request, &uri)?;
-                let answer = match request.headers().contains_key(UPGRADE) {
-                    true => agent.upgrade(request, &what).await,
-                    false => agent.send(request, within, &what).await,
-                };
-                answer.map_err(|error| error.message)
+            ServiceRoute::Pod(pod) => self.to_pod(to, service, &pod, request, within).await,
+        }
+    }
+
+    /// Uses TLS if the pod serves it, and otherwise has the pod's node deliver the request.
+    async fn to_pod(
+        &self,
+        to: &WebhookClient,
+        service: &ServiceReference,
+        target: &PodPort,
+        mut request: Request<ClientBody>,
+        within: Duration,
+    ) -> Result<http::Response<Incoming>, String> {
+        let (namespace, PodPort { pod, port, .. }) = (&service.namespace, target);
+        let path = request.uri().path_and_query().map_or("/", |p| p.as_str());
+        let on_node = format!("/proxy/{namespace}/{pod}/{port}{path}");
+        let agent = Agent::of(&self.table, self.nodes.as_ref(), &target.node);
+        let agent = agent.map_err(|error| error.message)?;
+        // Let the caller's timeout expire first.
+        let within = within + Duration::from_secs(1);
+        let pods = to.pods.as_ref().map(Result::as_ref).transpose()?;
+        if let Some(pods) = pods {
+            let service_port = service.port.unwrap_or(HTTPS);
+            let uri = format!("https://{}:{service_port}{path}", host(service));
+            let sending = pods.send(&agent, namespace, target, at(request, &uri)?);
+            let sent = tokio::time::timeout(within, sending).await;
+            match sent.map_err(|_| format!("pod {pod:?} did not respond"))?? {
+                Sent::Answered(answer) => return Ok(answer),
+                Sent::Plain(unsent) => request = unsent,
             }
         }
+        let (request, what) = (at(request, &on_node)?, format!("calling pod {pod:?}"));
+        let answer = match request.headers().contains_key(UPGRADE) {
+            true => agent.upgrade(request, &what).await,
+            false => agent.send(request, within, &what).await,
+        };
+        // These are the results of plain HTTP on a port that has begun to serve TLS.
+        let is_suspect = answer.as_ref().map_or(true, |answer| {
+            answer.status() == StatusCode::BAD_REQUEST || answer.headers().contains_key(UNDELIVERED)
+        });
+        if let Some(pods) = pods.filter(|_| is_suspect) {
+            pods.forget(target);
+        }
+        answer.map_err(|error| error.message)
     }
 
     /// Chooses an endpoint of a Service.
@@ -281,7 +347,7 @@ impl Caller {
                 Err(missing("MissingEndpoints", message))
             }
             Some(Endpoint::Outside(address)) => Ok(ServiceRoute::Outside(address.to_string())),
-            Some(Endpoint::Pod { node, pod, port }) => Ok(ServiceRoute::Pod { node, pod, port }),
+            Some(Endpoint::Pod(pod)) => Ok(ServiceRoute::Pod(pod)),
         }
     }
 }
@@ -300,11 +366,7 @@ enum ServiceRoute {
     /// Host and port.
     Outside(String),
     /// A pod, through its node.
-    Pod {
-        node: String,
-        pod: String,
-        port: u16,
-    },
+    Pod(PodPort),
 }
 
 async fn public() -> Result<HttpsClient, String> {

@@ -22,6 +22,7 @@ mod identity;
 mod metrics;
 mod outside;
 mod peers;
+mod pod;
 mod renewable;
 mod request;
 mod resolvers;
@@ -29,6 +30,13 @@ mod response_body;
 mod rest;
 mod serve;
 mod trust;
+
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::pod::{
+        HandshakeError, POD_SOCKET, PodClient, PodConnection, Stream, Unanswered, Usage, usage_of,
+    };
+}
 
 pub use authority::{Authority, Phase, Rotation, loopback_sans, verify_statement};
 pub use certificate::Certificate;

@@ -1,14 +1,19 @@
-//! Probes and hooks over HTTP.
+//! Probes and hooks over HTTP and HTTPS.
 
 use bytes::Bytes;
+use euston_network::internal::{Listener, listener_of};
 use euston_network::{Body, PodNet, Undelivered, empty};
+use euston_tls::internal::{HandshakeError, PodClient, PodConnection, Usage};
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How much of a response is read, as in Kubernetes. A longer one still succeeds.
 const BODY_BYTES_MAX: usize = 10 << 10;
+/// The buffer of each direction of a TLS connection. The sender waits when it is full.
+const BUFFER_BYTES: usize = 16 << 10;
 
 /// A request.
 pub(super) struct Get<'a> {
@@ -23,7 +28,7 @@ pub(super) struct Get<'a> {
 /// # Errors
 /// The message for the event.
 pub(super) async fn get(
-    net: &PodNet,
+    net: &Arc<PodNet>,
     to: SocketAddr,
     get: Get<'_>,
     timeout: Duration,
@@ -46,7 +51,7 @@ pub(super) async fn get(
         request.headers_mut().insert(name, value);
     }
     let url = format!("Get \"{}://{to}{path}\"", get.scheme);
-    match tokio::time::timeout(timeout, ask(net, to, request)).await {
+    match tokio::time::timeout(timeout, ask(net, to, get.scheme, request)).await {
         Err(_) => Err(format!("{url}: no response within {timeout:?}")),
         Ok(Err(why)) => Err(format!("{url}: {why}")),
         Ok(Ok(status)) if (200..400).contains(&status.as_u16()) => Ok(()),
@@ -57,11 +62,40 @@ pub(super) async fn get(
     }
 }
 
-async fn ask(net: &PodNet, to: SocketAddr, request: Request<Body>) -> Result<StatusCode, String> {
+async fn ask(
+    net: &Arc<PodNet>,
+    to: SocketAddr,
+    scheme: &str,
+    mut request: Request<Body>,
+) -> Result<StatusCode, String> {
+    if scheme.eq_ignore_ascii_case("https")
+        && listener_of(net, to).await == Listener::Socket
+        && let Some(mut connection) = connect_tls(net, to).await?
+    {
+        let close = HeaderValue::from_static("close");
+        request
+            .headers_mut()
+            .insert(http::header::CONNECTION, close);
+        let answer = connection.send(request).await;
+        let answer = answer.map_err(|error| error.to_string())?;
+        return finish(answer.map(|body| body.map_err(Into::into).boxed_unsync())).await;
+    }
     match net.deliver_local(to, request).await {
         Ok(answer) => finish(answer).await,
         Err(Undelivered::Refused { why, .. }) => Err(format!("connection refused: {why}")),
         Err(Undelivered::Failed(error)) => Err(error.to_string()),
+    }
+}
+
+/// Accepts any certificate, as Kubernetes does. `None` if the socket does not serve TLS.
+async fn connect_tls(net: &Arc<PodNet>, to: SocketAddr) -> Result<Option<PodConnection>, String> {
+    let client = PodClient::trusting(&to.ip().to_string(), None);
+    let client = client.map_err(|error| error.to_string())?;
+    let (near, far) = tokio::io::duplex(BUFFER_BYTES);
+    tokio::spawn(net.clone().serve_port(to, far));
+    match client.connect(Box::new(near), Usage::Once).await {
+        Err(HandshakeError::NotTls) => Ok(None),
+        other => other.map(Some).map_err(|error| error.to_string()),
     }
 }
 

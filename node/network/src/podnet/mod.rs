@@ -53,6 +53,16 @@ pub struct PodNet {
 
 euston_auto_traits::send_and_sync!(PodNet: topology, observer, delivery, egress, sockets, brokers, router, listeners, tunnel_buffers);
 
+/// What a request to a port of a pod of this node would reach, after the wait for a pod that changes processes. An HTTP component
+/// that is starting counts, because it queues requests.
+pub async fn listener_of(net: &PodNet, at: SocketAddr) -> Listener {
+    net.delivery.wait_for_pod(at).await;
+    match net.delivery.handlers.get(at) {
+        Some(_) => Listener::Http,
+        None => net.delivery.listener(at),
+    }
+}
+
 impl PodNet {
     /// A network without pods. Connections are relayed on the calling runtime.
     pub fn new(

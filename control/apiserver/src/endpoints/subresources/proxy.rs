@@ -10,11 +10,13 @@ use axum::response::Response;
 use euston_kinds::FromJson;
 use euston_model::error::{ApiError, Result};
 use euston_model::kind::ProxyTo;
+use euston_tls::internal::{HandshakeError, PodClient, Usage};
 use euston_tls::{ClientBody, HttpsClient};
-use http::header::{AUTHORIZATION, LOCATION};
+use http::header::{AUTHORIZATION, CONNECTION, LOCATION, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use rand::seq::IteratorRandom;
 
@@ -66,8 +68,8 @@ impl<'a> Id<'a> {
 #[derive(Debug, PartialEq, Eq)]
 struct ProxyTarget {
     node: String,
-    /// The path prefix on the node's agent that maps to the target's root.
-    root: String,
+    /// The pod's name and port, unless the target is the node's agent.
+    pod: Option<(String, u16)>,
 }
 
 /// A request to proxy.
@@ -109,12 +111,6 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
     let key = ObjectKey::new(namespace, id.name);
     let entry = registry.get(call.resource, &key).await?;
     let namespace = namespace.unwrap_or_default();
-    if id.https && call.to != ProxyTo::Node {
-        return Err(ApiError::bad_request(format!(
-            "{singular} {asked:?} cannot be proxied over https: pods of this cluster serve HTTP; use {}:{}",
-            id.name, id.port
-        )));
-    }
     let destination = match call.to {
         ProxyTo::Node => {
             let agent = Agent::of(registry.table(), client, id.name)?;
@@ -134,12 +130,12 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
             }
             ProxyTarget {
                 node: id.name.to_owned(),
-                root: String::new(),
+                pod: None,
             }
         }
         ProxyTo::Pod => {
             let pod = Pod::from_json(&entry.value).map_err(ApiError::internal)?;
-            pod_target(&pod, namespace, &id)?
+            pod_target(&pod, &id)?
         }
         ProxyTo::Service => {
             let service = Service::from_json(&entry.value).map_err(ApiError::internal)?;
@@ -147,9 +143,7 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
             service::endpoints(&service, &slices, id.name, id.port)?
                 .into_iter()
                 .filter_map(|endpoint| match endpoint {
-                    Endpoint::Pod { node, pod, port } => {
-                        Some(pod_root(&node, namespace, &pod, port))
-                    }
+                    Endpoint::Pod(to) => Some(on_pod(&to.node, &to.pod, to.port)),
                     // Access to a Service must not grant access to this server's network.
                     Endpoint::Outside(_) => None,
                 })
@@ -163,18 +157,67 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
     let agent =
         Agent::of(registry.table(), client, &destination.node)?.dedicated(pipe.permit.is_dedicated);
     let what = format!("{} of {}", parts.method, parts.uri.path());
-    let request = inward(&destination.root, target, parts, call.body)?;
-    let answer = if upgrades {
+    if upgrades {
         pipe.check()?;
+    }
+    let unreached = format!("error trying to reach {singular} {asked:?}");
+    let root = match &destination.pod {
+        Some((pod, port)) if id.https => {
+            let root = format!("https://{}.{namespace}:{port}", id.name);
+            let request = inward(&root, target, parts, call.body)?;
+            let answer = match over_tls(&agent, namespace, (pod, *port), request).await {
+                Ok(Some(answer)) => answer,
+                Ok(None) => {
+                    return Err(ApiError::bad_request(format!(
+                        "{singular} {asked:?} cannot be proxied over https: its port does not serve TLS; use {}:{}",
+                        id.name, id.port
+                    )));
+                }
+                Err(why) => return Err(unreachable(format!("{unreached}: {why}"))),
+            };
+            return Ok(outward(pipe.pass(answer), prefix(parts, target)));
+        }
+        Some((pod, port)) => format!("/proxy/{namespace}/{pod}/{port}"),
+        None => String::new(),
+    };
+    let request = inward(&root, target, parts, call.body)?;
+    let answer = if upgrades {
         agent.upgrade(request, &what).await?
     } else {
         agent.send(request, HEAD_TIMEOUT, &what).await?
     };
     if answer.headers().contains_key(euston_streams::UNDELIVERED) {
-        let what = format!("error trying to reach {singular} {asked:?}");
-        return Err(agent.refusal(answer, &what).await);
+        return Err(agent.refusal(answer, &unreached).await);
     }
     Ok(outward(pipe.pass(answer), prefix(parts, target)))
+}
+
+/// Sends a request without verifying the certificate, as Kubernetes does. `None` if the port does not serve TLS.
+async fn over_tls(
+    agent: &Agent<'_>,
+    namespace: &str,
+    (pod, port): (&str, u16),
+    mut request: Request<ClientBody>,
+) -> std::result::Result<Option<http::Response<Incoming>>, String> {
+    let stream = agent.connect(namespace, pod, port).await;
+    let Some(stream) = stream.map_err(|error| error.message)? else {
+        return Ok(None);
+    };
+    // An address is not sent as the server's name.
+    let client = PodClient::trusting("0.0.0.0", None).map_err(|error| error.to_string())?;
+    let exchange = async {
+        let mut connection = match client.connect(stream, Usage::Once).await {
+            Err(HandshakeError::NotTls) => return Ok(None),
+            other => other.map_err(|error| error.to_string())?,
+        };
+        if !request.headers().contains_key(UPGRADE) {
+            request.headers_mut().remove(CONNECTION);
+        }
+        let answer = connection.send(request).await;
+        answer.map(Some).map_err(|error| error.to_string())
+    };
+    let answer = tokio::time::timeout(HEAD_TIMEOUT, exchange).await;
+    answer.unwrap_or_else(|_| Err(format!("no response within {HEAD_TIMEOUT:?}")))
 }
 
 /// Browsers resolve relative links of a page by its address, so the root needs its slash.
@@ -193,14 +236,14 @@ fn prefix<'a>(parts: &'a Parts, target: &ResourcePath) -> &'a str {
     path.strip_suffix(target.rest.as_str()).unwrap_or(path)
 }
 
-fn pod_root(node: &str, namespace: &str, pod: &str, port: u16) -> ProxyTarget {
+fn on_pod(node: &str, pod: &str, port: u16) -> ProxyTarget {
     ProxyTarget {
         node: node.to_owned(),
-        root: format!("/proxy/{namespace}/{pod}/{port}"),
+        pod: Some((pod.to_owned(), port)),
     }
 }
 
-fn pod_target(pod: &Pod, namespace: &str, id: &Id<'_>) -> Result<ProxyTarget> {
+fn pod_target(pod: &Pod, id: &Id<'_>) -> Result<ProxyTarget> {
     let mut ports = pod
         .spec
         .iter()
@@ -223,11 +266,11 @@ fn pod_target(pod: &Pod, namespace: &str, id: &Id<'_>) -> Result<ProxyTarget> {
             "pod {} does not have a host assigned",
             id.name
         ))),
-        node => Ok(pod_root(node, namespace, id.name, port)),
+        node => Ok(on_pod(node, id.name, port)),
     }
 }
 
-/// Builds the request to the node.
+/// Builds the request for the backend whose root has the URI `root`.
 fn inward(
     root: &str,
     target: &ResourcePath,

@@ -5,7 +5,7 @@
 //! (`euston_streams`). Paths and queries are the kubelet's.
 //!
 //! [`exec`] runs a command in a container, [`attach`] joins its main program, [`copy`] emulates
-//! the commands of `kubectl cp`, [`forward`] connects to ports, and [`proxy`] forwards requests.
+//! the commands of `kubectl cp`, [`forward`] connects to ports, and [`proxy`] forwards the API server's requests and connections.
 
 // The errors here are the responses to send, made once per request that is refused.
 #![allow(clippy::result_large_err)]
@@ -25,7 +25,7 @@ use axum::body::Body;
 use axum::extract::{Extension, Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::any;
+use axum::routing::{any, get};
 use euston_sandbox::StdStream;
 use euston_shares::{Permit, Pool, Tenant};
 use euston_streams::{
@@ -69,6 +69,7 @@ pub(super) fn routes() -> Router<Api> {
         .route("/exec/{namespace}/{pod}/{container}", any(exec_in))
         .route("/attach/{namespace}/{pod}/{container}", any(attach_to))
         .route("/portForward/{namespace}/{pod}", any(forward_to))
+        .route("/connect/{namespace}/{pod}/{port}", get(proxy::connect))
         .route("/proxy/{namespace}/{pod}/{port}/", any(proxy::pass_on))
         .route(
             "/proxy/{namespace}/{pod}/{port}/{*rest}",

@@ -30,10 +30,10 @@ fn a_pods_port_is_the_one_named_or_its_first() {
             ] },
         }))
     };
-    let check = |node: &str, ports: Value, id: &str, expect: std::result::Result<&str, &str>| {
+    let check = |node: &str, ports: Value, id: &str, expect: std::result::Result<u16, &str>| {
         let pod = with_ports(node, ports);
-        match (pod_target(&pod, "shop", &Id::parse(id).unwrap()), expect) {
-            (Ok(place), Ok(root)) => assert_eq!((place.node, &*place.root), (node.into(), root)),
+        match (pod_target(&pod, &Id::parse(id).unwrap()), expect) {
+            (Ok(place), Ok(port)) => assert_eq!(place, on_pod(node, "web", port)),
             (Err(error), Err(expect)) => {
                 assert_eq!(error.code, 400);
                 assert!(error.message.contains(expect), "{}", error.message);
@@ -42,9 +42,9 @@ fn a_pods_port_is_the_one_named_or_its_first() {
         }
     };
     let two = || json!([{ "containerPort": 8080 }, { "containerPort": 9090 }]);
-    check("n", two(), "web", Ok("/proxy/shop/web/8080"));
-    check("n", two(), "web:9090", Ok("/proxy/shop/web/9090"));
-    check("n", json!([]), "web", Ok("/proxy/shop/web/80"));
+    check("n", two(), "web", Ok(8080));
+    check("n", two(), "web:9090", Ok(9090));
+    check("n", json!([]), "web", Ok(80));
     check("n", two(), "web:http", Err("invalid port \"http\""));
     check("n", two(), "web:0", Err("invalid port \"0\""));
     check(
