@@ -159,7 +159,7 @@ fn the_tokio_adapter_imports_only_lower_layers() {
     check(
         "cli/builder/src/tokio/adapter/build",
         &[
-            &["c_compiler", "resolve", "wrapper"],
+            &["c_compiler", "resolve", "telemetry", "wrapper"],
             &["copies", "workspace"],
             &["cargo", "plan"],
             &["crates", "system"],

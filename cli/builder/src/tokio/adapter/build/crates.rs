@@ -2,7 +2,7 @@
 //!
 //! Procedural macros and build scripts use the copies too, so an edit must also suit the host.
 
-use crate::edit::Edit::{self, Append, Insert, Replace};
+use crate::edit::Edit::{self, Append, Insert, Replace, ReplaceOne};
 use crate::version::Version as V;
 
 /// A series of compatible versions.
@@ -10,7 +10,7 @@ use crate::version::Version as V;
 pub struct Series {
     pub name: &'static str,
     pub oldest: V,
-    /// Replaces an unsupported version. Later patch releases are accepted if the edits apply.
+    /// Replaces an unsupported version. Later compatible releases are accepted if the edits apply.
     pub tested: V,
     pub edits: Edits,
 }
@@ -79,19 +79,19 @@ path = "../runtime""#,
 #[rustfmt::skip]
 const TOKIO: Edits = &[
     (MANIFEST, USE_RUNTIME),
-    (MANIFEST, Replace("\nbuild = false", "")),
+    (MANIFEST, ReplaceOne("\nbuild = false", "")),
     ("build.rs", Append(include_str!("../overlay/tokio_build.rs"))),
     // Only the I/O driver can wait without another thread.
-    (MANIFEST, Replace("\nrt = []", "\nrt = [\"net\"]")),
-    ("src/runtime/builder.rs", Replace("enable_io: false", r#"enable_io: cfg!(target_os = "wasi")"#)),
+    (MANIFEST, ReplaceOne("\nrt = []", "\nrt = [\"net\"]")),
+    ("src/runtime/builder.rs", ReplaceOne("enable_io: false", r#"enable_io: cfg!(target_os = "wasi")"#)),
     // There are no threads.
     ("src/runtime/builder.rs", Insert(
         "pub fn new_multi_thread() -> Builder {",
         r#"#[cfg(target_os = "wasi")] return Builder::new_current_thread();"#,
     )),
-    ("src/runtime/blocking/pool.rs", Replace("self.spawn_task(", "self.spawn_without_thread(")),
+    ("src/runtime/blocking/pool.rs", ReplaceOne("self.spawn_task(", "self.spawn_without_thread(")),
     ("src/runtime/blocking/pool.rs", Append(include_str!("../overlay/tokio_blocking.rs"))),
-    ("src/task/blocking.rs", Replace(
+    ("src/task/blocking.rs", ReplaceOne(
         "crate::runtime::scheduler::block_in_place(f)",
         r#"if cfg!(target_os = "wasi") { f() } else { crate::runtime::scheduler::block_in_place(f) }"#,
     )),
@@ -112,7 +112,7 @@ const TOKIO: Edits = &[
 #[rustfmt::skip]
 const MIO: Edits = &[
     (MANIFEST, USE_RUNTIME),
-    ("src/sys/unix/mod.rs", Replace(
+    ("src/sys/unix/mod.rs", ReplaceOne(
         "mod selector;",
         r#"#[cfg(not(target_os = "wasi"))] mod selector; #[cfg(target_os = "wasi")] #[path = "selector/euston.rs"] mod selector;"#,
     )),

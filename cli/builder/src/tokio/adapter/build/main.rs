@@ -14,6 +14,7 @@ mod json;
 mod plan;
 mod resolve;
 mod system;
+mod telemetry;
 #[cfg(test)]
 #[path = "../tests/build.rs"]
 mod tests;
@@ -55,6 +56,7 @@ fn build() -> Result<()> {
     let copies = Copies::new(&project.join(cache))?;
     let binary = Binary::find(&cargo.members()?, name)?;
     let packages = resolve::run(&cargo, &copies, &binary)?;
+    telemetry::warn(&packages, &binary.manifests);
 
     let mut command = cargo.command("rustc");
     command

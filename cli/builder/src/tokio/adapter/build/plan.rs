@@ -10,14 +10,16 @@ use crate::version::{Package, Version};
 pub enum Step<'a> {
     /// In the private lock file.
     Update(&'a Package, Version),
+    /// The same for a release after the tested one, unless the project requires it.
+    Lower(&'a Package, Version),
     Edit(Vec<(&'a Package, &'static Series)>),
     Build,
 }
 
-/// `locked` is the project's own lock file, whose versions are never lowered.
+/// `is_pinned` holds for the versions that the project locks or requires, which are never lowered.
 pub fn next<'a>(
     packages: &'a BTreeSet<Package>,
-    locked: &[(&str, Version)],
+    is_pinned: impl Fn(&Package) -> bool,
     is_copy: impl Fn(&Package) -> bool,
 ) -> Result<Step<'a>> {
     let mut edits = Vec::new();
@@ -27,14 +29,13 @@ pub fn next<'a>(
             .filter(|one| contains(series, one) && !is_copy(one))
         {
             let is_edited = !series.edits.is_empty();
-            let is_newer = is_edited && package.version.1 > series.tested.1;
             match package.source {
                 Some(_) if is_edited => return Err(Error::Source(package.clone())),
                 Some(_) => {}
-                None if is_newer && locked.contains(&(&package.name, package.version)) => {
-                    return Err(unsupported_version(package, series.tested));
+                None if is_untested(series, package) && !is_pinned(package) => {
+                    return Ok(Step::Lower(package, series.tested));
                 }
-                None if is_newer || package.version < series.oldest => {
+                None if package.version < series.oldest => {
                     return Ok(Step::Update(package, series.tested));
                 }
                 None => edits.extend(is_edited.then_some((package, series))),
@@ -54,6 +55,25 @@ pub fn next<'a>(
 
 fn contains(series: &Series, package: &Package) -> bool {
     series.name == package.name && series.tested.is_compatible(package.version)
+}
+
+fn is_untested(series: &Series, package: &Package) -> bool {
+    contains(series, package) && !series.edits.is_empty() && package.version.1 > series.tested.1
+}
+
+/// A note for each edited package of a later minor release than the tested one.
+pub fn untested(edited: &BTreeSet<Package>) -> Vec<String> {
+    let note = |package: &Package| {
+        let Package { name, version, .. } = package;
+        let tested = SUPPORTED
+            .iter()
+            .find(|series| is_untested(series, package))?
+            .tested;
+        Some(format!(
+            "{name} {version} is untested, but the build's edits apply to it. If it fails, run `cargo update {name}@{version} --precise {tested}`"
+        ))
+    };
+    edited.iter().filter_map(note).collect()
 }
 
 fn check(package: &Package) -> Result<()> {

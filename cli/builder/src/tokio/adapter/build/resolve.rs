@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::Output;
 
 use crate::cargo::Cargo;
 use crate::copies::Copies;
@@ -53,6 +54,9 @@ pub fn run(cargo: &Cargo, copies: &Copies, binary: &Binary) -> Result<BTreeSet<P
             "note: WebAssembly needs newer crates, so the build uses a copy of Cargo.lock with {changed}"
         );
     }
+    for note in plan::untested(&edited) {
+        eprintln!("note: {note}");
+    }
     Ok(packages)
 }
 
@@ -63,7 +67,7 @@ fn settle(
     own: &[(&str, Version)],
     edited: &mut BTreeSet<Package>,
 ) -> Result<BTreeSet<Package>> {
-    let mut unlocked = BTreeSet::new();
+    let (mut unlocked, mut required) = (BTreeSet::new(), BTreeSet::new());
     for _ in 0..STEPS_MAX {
         write(&cargo.patches, patch_table(copies, edited))?;
         let mut tree = cargo.command("tree");
@@ -74,9 +78,16 @@ fn settle(
             "--edges=normal,no-proc-macro",
         ]);
         let packages = version::in_tree(&output(tree.args(binary.selection()))?);
-        match plan::next(&packages, own, |package| copies.contains(package))? {
+        let is_pinned =
+            |one: &Package| own.contains(&(&one.name, one.version)) || required.contains(one);
+        match plan::next(&packages, is_pinned, |package| copies.contains(package))? {
             Step::Build => return Ok(packages),
             Step::Update(package, to) => update(cargo, package, to, &mut unlocked)?,
+            Step::Lower(package, to) => {
+                if !set_version(cargo, package, to)?.status.success() {
+                    required.insert(package.clone());
+                }
+            }
             Step::Edit(edits) => {
                 let metadata = cargo.packages(&binary.features)?;
                 for (package, series) in edits {
@@ -94,6 +105,12 @@ fn settle(
     Err(Error::Unsettled)
 }
 
+fn set_version(cargo: &Cargo, package: &Package, to: Version) -> Result<Output> {
+    let mut command = cargo.command("update");
+    command.args(["-q", &package.id(), "--precise", &to.to_string()]);
+    command.output().map_err(Error::at(Path::new("cargo")))
+}
+
 /// Cargo does not update a locked package that is in conflict with the new version. That package is
 /// then updated instead, or all are (`None` in `unlocked`), and the next step tries again.
 fn update(
@@ -102,9 +119,7 @@ fn update(
     to: Version,
     unlocked: &mut BTreeSet<Option<String>>,
 ) -> Result<()> {
-    let mut command = cargo.command("update");
-    command.args(["-q", &package.id(), "--precise", &to.to_string()]);
-    let result = command.output().map_err(Error::at(Path::new("cargo")))?;
+    let result = set_version(cargo, package, to)?;
     if result.status.success() {
         return Ok(());
     }

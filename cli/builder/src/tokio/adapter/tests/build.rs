@@ -4,19 +4,22 @@ use crate::crates::SUPPORTED;
 use crate::edit::Edit;
 use crate::json::{self, Json};
 use crate::plan::{self, Step};
-use crate::version::{self, Version};
+use crate::telemetry;
+use crate::version::{self, Package, Version};
 use crate::workspace::Binary;
 
 /// `tree` has the lines of `cargo tree`, separated by commas.
 #[track_caller]
 fn check(tree: &str, expected: &str) {
     let packages = version::in_tree(&tree.replace(", ", "\n"));
-    let locked = [("tokio", Version(1, 999, 0))];
-    let found = match plan::next(&packages, &locked, |one| {
+    let is_pinned = |one: &Package| one.version == Version(1, 999, 0);
+    let found = match plan::next(&packages, is_pinned, |one| {
         one.source.as_deref() == Some("/my cache")
     }) {
         Ok(Step::Build) => "ready".to_owned(),
-        Ok(Step::Update(package, _)) => format!("replace {}", package.name),
+        Ok(Step::Update(package, _) | Step::Lower(package, _)) => {
+            format!("replace {}", package.name)
+        }
         Ok(Step::Edit(edits)) => format!("{} edited", edits.len()),
         Err(error) => error.to_string(),
     };
@@ -39,7 +42,34 @@ fn old_crates_are_updated_before_any_is_edited_or_rejected() {
 #[test]
 fn a_newer_release_is_replaced_only_if_the_project_has_not_locked_it() {
     check("tokio v1.998.0", "replace tokio");
-    check("tokio v1.999.0", "cargo update tokio@1.999.0 --precise 1.");
+    check("tokio v1.999.0", "1 edited");
+    let notes = plan::untested(&version::in_tree("tokio v1.999.0\nmio v1.2.99"));
+    assert!(
+        matches!(&notes[..], [one] if one.starts_with("tokio 1.999.0 is untested")),
+        "{notes:?}"
+    );
+}
+
+#[test]
+fn exporters_that_start_a_thread_are_found() {
+    for (source, expected) in [
+        ("builder().with_batch_exporter(a)", "with_batch_exporter"),
+        (
+            "PeriodicReader::builder(a); BatchLogProcessor::new(b)",
+            "BatchLogProcessor PeriodicReader",
+        ),
+        (
+            "use trace::span_processor_with_async_runtime::*; BatchSpanProcessor::builder(a, b)",
+            "",
+        ),
+        (
+            "use trace::span_processor_with_async_runtime::*; a.with_periodic_exporter(b)",
+            "with_periodic_exporter",
+        ),
+    ] {
+        let calls = Vec::from_iter(telemetry::find(source).into_iter().map(|(call, _)| call));
+        assert_eq!(calls.join(" "), expected);
+    }
 }
 
 #[test]
@@ -80,6 +110,7 @@ fn an_edit_rejects_unexpected_text() {
     assert_eq!(Edit::Insert("a", "b").apply("ac").unwrap(), "a bc");
     assert_eq!(Edit::Insert("a", "b").apply("aa"), None);
     assert_eq!(Edit::Replace("a", "b").apply("c"), None);
+    assert_eq!(Edit::ReplaceOne("a", "b").apply("aa"), None);
 }
 
 #[test]
