@@ -27,6 +27,8 @@ pub struct Output {
     pub shared: PathBuf,
     /// Where the CLI keeps the compressed form of those directories.
     pub layers: PathBuf,
+    /// Has each of `build.programs` under its path in the image.
+    programs: PathBuf,
 }
 
 impl Output {
@@ -38,7 +40,13 @@ impl Output {
             files: build.join("files"),
             shared: build.join("shared"),
             layers: build.with_file_name("layers"),
+            programs: build.join("programs"),
         }
+    }
+
+    /// The further program that has this absolute path in the image.
+    pub fn program(&self, path: &str) -> PathBuf {
+        self.programs.join(path.trim_start_matches('/'))
     }
 }
 
@@ -94,17 +102,21 @@ pub(crate) fn environment(file: &Settings, variables: &[String]) -> Environment 
             "EUSTON_COMMANDS",
             Some(serde_json::json!(file.command_lines()).to_string()),
         ),
+        (
+            "EUSTON_BUILD_FLAGS",
+            (!file.build_flags.is_empty()).then(|| serde_json::json!(file.build_flags).to_string()),
+        ),
     ]
     .into()
 }
 
-/// The commands that build `entry`, in the project's directory.
+/// The commands that build `entry`, in the project's directory. With `path`, it is the further program at that path in the image.
 ///
 /// # Errors
 /// If there is no directory for the toolchains.
 pub(crate) fn commands(
     adapter: Adapter,
-    entry: &str,
+    (entry, path): (&str, Option<&str>),
     environment: &Environment,
 ) -> anyhow::Result<Vec<Command>> {
     let cache = crate::cache::directory();
@@ -113,7 +125,15 @@ pub(crate) fn commands(
     let mut commands = Vec::new();
     for (program, args) in lines.filter_map(|words| words.split_first()) {
         let mut command = Command::new(program);
-        command.args(args).env("EUSTON_CACHE", &cache);
+        for arg in args {
+            if let Some(path) = path.filter(|_| *arg == "--") {
+                command
+                    .arg("-o")
+                    .arg(Output::of(Path::new("")).program(path));
+            }
+            command.arg(arg);
+        }
+        command.env("EUSTON_CACHE", &cache);
         for (name, value) in environment {
             match value {
                 Some(value) => command.env(name, value),
@@ -135,10 +155,10 @@ mod tests {
     #[test]
     fn the_adapter_gets_the_mode_and_the_command_lines() {
         for (keys, expected) in [
-            ("", "A,B handler - []"),
+            ("", "A,B handler - [] -"),
             (
                 "edition = 2\nworker = true\nargs = ['a b']",
-                r#"A,B process 1 [["a b"]]"#,
+                r#"A,B process 1 [["a b"]] -"#,
             ),
         ] {
             let text = format!("build = {{ adapter = 'python', entry = 'a' }}\n{keys}");

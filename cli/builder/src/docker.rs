@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use euston_project::Invalid;
 use euston_project::dockerfile::{Dockerfile, Entry};
+use euston_project::internal::{GoProgram, read_dockerfile};
 
 use crate::tree::{Tree, file_name, is_dockerfile, is_within, join, parent};
 
@@ -19,8 +20,8 @@ pub(crate) fn find<'a>(tree: &'a Tree, code: &str) -> Option<&'a str> {
     }
 }
 
-/// The sources of the result's files are relative to the project.
-pub(crate) fn read(tree: &Tree, path: &str) -> Result<Dockerfile, Invalid> {
+/// The sources of the result's files and programs are relative to the project.
+pub(crate) fn read(tree: &Tree, path: &str) -> Result<(Dockerfile, Vec<GoProgram>), Invalid> {
     // Only the command of `docker build` names the context, which must have the module.
     let is_module = ["go.mod", "Cargo.toml"]
         .iter()
@@ -33,11 +34,14 @@ pub(crate) fn read(tree: &Tree, path: &str) -> Result<Dockerfile, Invalid> {
         entries.extend(directories.map(|path| (path.to_owned(), Entry::Directory)));
         entries.insert(file.to_owned(), Entry::File);
     }
-    let mut dockerfile = Dockerfile::parse(tree.text(path), &entries)?;
+    let (mut dockerfile, mut programs) = read_dockerfile(tree.text(path), &entries)?;
     for file in &mut dockerfile.files {
         file.source = join(context, &file.source);
     }
-    Ok(dockerfile)
+    for program in &mut programs {
+        program.package = join(context, &program.package);
+    }
+    Ok((dockerfile, programs))
 }
 
 /// The words of the commands that build and start the project's image, which tell its program from others.
@@ -45,6 +49,6 @@ pub(crate) fn builds(tree: &Tree) -> Vec<String> {
     let found = find(tree, "").and_then(|path| read(tree, path).ok());
     let Dockerfile {
         run_words, config, ..
-    } = found.unwrap_or_default();
+    } = found.unwrap_or_default().0;
     [run_words, config.entrypoint, config.cmd].concat()
 }

@@ -37,6 +37,8 @@ struct AdapterBuild {
     directory: PathBuf,
     adapter: Adapter,
     entry: String,
+    /// Paths in the image, and their entries.
+    programs: Vec<(String, String)>,
     environment: adapter::Environment,
 }
 
@@ -67,6 +69,7 @@ impl Build {
             directory: Path::new(".").join(directory),
             adapter,
             entry,
+            programs: file.programs.clone(),
             environment: adapter::environment(file, &variables),
         });
         if adapter.is_some() && commands.is_empty() {
@@ -104,11 +107,15 @@ impl Build {
             run(&Path::new(".").join(directory), shell).await?;
         }
         if let Some(build) = &self.adapter {
-            eprintln!("Building: {}", build.entry);
-            for command in adapter::commands(build.adapter, &build.entry, &build.environment)? {
-                if let Err(error) = run(&build.directory, command).await {
-                    print_missing_tools(build.adapter).await;
-                    return Err(error);
+            let mut programs = vec![(build.entry.as_str(), None)];
+            programs.extend((build.programs.iter()).map(|(path, entry)| (&**entry, Some(&**path))));
+            for program in programs {
+                eprintln!("Building: {}", program.0);
+                for command in adapter::commands(build.adapter, program, &build.environment)? {
+                    if let Err(error) = run(&build.directory, command).await {
+                        print_missing_tools(build.adapter).await;
+                        return Err(error);
+                    }
                 }
             }
         }

@@ -13,7 +13,7 @@ use test_support::databases::{PASSWORD, Server};
 use test_support::loopback::free_port;
 
 use super::system::{Comparison, add_interpreter};
-use super::{Deployed, Project, body, output, succeed};
+use super::{Deployed, Project, body, output, succeed, texts};
 use crate::cluster::{Cluster, binary};
 use crate::harness::web;
 use crate::templates::in_repository;
@@ -266,13 +266,28 @@ async fn a_service_behaves_as_its_native_build() {
 }
 
 #[test]
-fn the_template_passes_its_test_and_counts_visits() {
+fn the_template_counts_visits_and_takes_flags_and_further_programs() {
     let Some(project) = Project::template("go") else {
         return;
     };
     succeed(project.command("go").args(["test", "-vet=off", "./..."]));
+    let tool =
+        "//go:build extra\n\npackage main\n\nvar word string\n\nfunc main() { println(word) }\n";
+    fs::create_dir(project.path.join("tool")).unwrap();
+    fs::write(project.path.join("tool/main.go"), tool).unwrap();
+    let file = project.path.join("euston.toml");
+    let keys = "[build]\nflags = ['-tags=extra', '-ldflags=-X main.word=linked']\nprograms.'/usr/local/bin/tool' = './tool'";
+    fs::write(
+        &file,
+        fs::read_to_string(&file).unwrap().replace("[build]", keys),
+    )
+    .unwrap();
     let cluster = Cluster::start(&[]);
     project.deploy(&cluster, &[]).check_template_routes();
+    let mut exec = project.command("kubectl");
+    exec.args(["exec", "deploy/my-app", "--", "tool"]);
+    let (_, stderr) = texts(&output(exec.env("KUBECONFIG", cluster.kubeconfig())));
+    assert_eq!(stderr, "linked\n");
 }
 
 mod nightly {

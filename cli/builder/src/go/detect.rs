@@ -3,6 +3,7 @@
 use euston_project::Adapter;
 
 use super::listen;
+use super::programs::BuildSettings;
 use super::source::Packages;
 use crate::docker;
 use crate::handler::{Build, Handler, Limit, code_warnings};
@@ -27,6 +28,7 @@ const SECONDARY: &[&str] = &["example", "examples", "tools", "hack", "scripts"];
 
 pub(super) fn find(tree: &Tree) -> Option<Handler> {
     let (packages, words) = (Packages::of(tree), docker::builds(tree));
+    let started = started_package(tree);
     let mut programs = Vec::from_iter(packages.mains().map(|main| {
         let (files, directory) = (packages.program(main), parent(main));
         let names_it = |word: &String| {
@@ -37,14 +39,24 @@ pub(super) fn find(tree: &Tree) -> Option<Handler> {
         let is_worker = listen::protocol(&files).0.is_none();
         // The last mention is usually the command that starts the container.
         let mention = words.iter().rev().position(names_it).unwrap_or(usize::MAX);
-        ((mention, is_secondary, is_worker, depth(main)), main, files)
+        let is_other = started.as_deref() != Some(directory);
+        (
+            (is_other, mention, is_secondary, is_worker, depth(main)),
+            main,
+            files,
+        )
     }));
     programs.sort_by_key(|(rank, main, _)| (*rank, *main));
     let ((_, main, files), others) = programs.split_first()?;
 
     let (protocol, about_protocol) = listen::protocol(files);
     let (port, about_port) = protocol.map(|_| listen::port(files)).unwrap_or_default();
-    let others = Vec::from_iter(others.iter().take(5).map(|(_, main, _)| entry(main))).join(", ");
+    let in_image = docker::find(tree, main).and_then(|path| docker::read(tree, path).ok());
+    let in_image = in_image.and_then(|(_, built)| BuildSettings::of(parent(main), &built));
+    let in_image = in_image.unwrap_or_default().programs;
+    let others = others.iter().map(|(_, main, _)| entry(main));
+    let others = others.filter(|other| !in_image.values().any(|entry| entry == other));
+    let others = Vec::from_iter(others.take(5)).join(", ");
     let about_others = (!others.is_empty()).then(|| {
         format!("{main}: this program is deployed; for another, such as {others}, change `entry`")
     });
@@ -65,8 +77,19 @@ pub(super) fn find(tree: &Tree) -> Option<Handler> {
     })
 }
 
+/// The package of the program that the Dockerfile's command line starts.
+fn started_package(tree: &Tree) -> Option<String> {
+    let (dockerfile, programs) = docker::read(tree, docker::find(tree, "")?).ok()?;
+    let path = Some(dockerfile.config.program_path()?);
+    Some(programs.into_iter().find(|one| one.path == path)?.package)
+}
+
 fn entry(main: &str) -> String {
-    match parent(main) {
+    entry_of(parent(main))
+}
+
+pub(super) fn entry_of(directory: &str) -> String {
+    match directory {
         "" => ".".to_owned(),
         directory => format!("./{directory}"),
     }

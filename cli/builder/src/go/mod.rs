@@ -3,11 +3,13 @@
 mod detect;
 mod files;
 mod listen;
+mod programs;
 mod source;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use self::files::read_at_run_time;
+pub(crate) use self::programs::BuildSettings;
 use crate::language::{EmbeddedAdapter, Language, template};
 use crate::toolchain::{Missing, Probe, for_system, version};
 

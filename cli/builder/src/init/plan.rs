@@ -184,7 +184,7 @@ fn render(name: &str, handler: Option<&Handler>, service: &Service, site: Option
             before,
             ..
         }) => {
-            build = line("adapter", adapter.name()) + &line("entry", entry);
+            build = line("adapter", adapter.name()) + &line("entry", entry) + &service.build;
             commands.extend(before.as_deref());
         }
         Some(Build::Command { command, source }) => {

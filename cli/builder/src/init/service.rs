@@ -7,7 +7,7 @@ use euston_project::{ImageConfig, Protocol};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::tree::{Tree, extension, file_name, is_comment, is_dockerfile, is_within, join};
+use crate::tree::{Tree, extension, file_name, is_comment, is_dockerfile, is_within, join, parent};
 use crate::{docker, go};
 
 /// `euston deploy` passes it in `PORT`.
@@ -32,6 +32,8 @@ const LISTENS: &[&str] = &[
 pub(super) struct Service {
     /// Lines for the top of `euston.toml`.
     pub(super) keys: String,
+    /// Further lines of `[build]`.
+    pub(super) build: String,
     /// Its `[image]` and `[files]`.
     pub(super) tables: String,
     pub(super) warnings: Vec<String>,
@@ -142,7 +144,24 @@ impl Service {
                 error.line, error.message
             ));
         });
-        let mut dockerfile = read.ok()?;
+        let (mut dockerfile, mut programs) = read.ok()?;
+        let own_path = dockerfile.config.program_path();
+        programs
+            .iter_mut()
+            .filter(|one| one.path == own_path)
+            .for_each(|one| one.path = None);
+        let build =
+            go::BuildSettings::of(parent(code), &programs).filter(|_| extension(code) == "go");
+        if let Some(build) = &build {
+            self.build = build_keys(build);
+            dockerfile.warnings.extend(build.warnings.clone());
+        } else {
+            let lost = programs
+                .iter()
+                .filter_map(|one| Some((one.line, one.path.as_ref()?)));
+            let lost = lost.map(|(line, path)| (line, format!("the program {path:?} is left out")));
+            dockerfile.warnings.extend(lost);
+        }
         let files = files(tree, &dockerfile.files, &mut dockerfile.warnings);
         dockerfile.warnings.sort();
         dockerfile.warnings.dedup();
@@ -178,7 +197,7 @@ impl Service {
                 "{path}: the build does not get its {name}; set that in your shell"
             ));
         }
-        for word in words.iter().filter(is_option) {
+        for word in words.iter().filter(is_option).filter(|_| build.is_none()) {
             self.warnings.push(format!(
                 "{path}: the build does not get its option {word:?}"
             ));
@@ -251,6 +270,14 @@ fn add_named(files: &mut BTreeMap<String, String>, config: &ImageConfig, sources
             files.insert(path, source);
         }
     }
+}
+
+fn build_keys(build: &go::BuildSettings) -> String {
+    let flags = (!build.flags.is_empty()).then(|| format!("flags = {}\n", json!(build.flags)));
+    let programs = build.programs.iter();
+    let programs =
+        programs.map(|(path, entry)| format!("programs.{} = {}\n", json!(path), json!(entry)));
+    String::from_iter(flags.into_iter().chain(programs)).replace('\u{7f}', r"\u007f")
 }
 
 fn image_tables(config: &ImageConfig) -> String {
@@ -348,12 +375,42 @@ mod tests {
 
     #[test]
     fn each_build_option_that_is_lost_is_named() {
-        let lines = "ENV GOFLAGS=-tags=a\nRUN go build -tags b -ldflags \"-X main.c=d\"\nFROM b";
+        let lines = "ENV GOFLAGS=-tags=a\nRUN ./compile -tags b -ldflags \"-X main.c=d\"\nFROM b";
         let (_, warnings) = settings(lines, Some(80), Some(Protocol::Http));
         for option in ["GOFLAGS", "-tags", "-X"] {
             let is_named = warnings.iter().any(|text| text.contains(option));
             assert!(is_named, "{option}: {warnings:?}");
         }
+    }
+
+    #[test]
+    fn the_flags_and_the_other_programs_of_a_build_are_carried_over() {
+        let dockerfile = "FROM a AS one\nARG REVISION\nWORKDIR /src\nCOPY . .\n\
+            RUN go build -tags b -ldflags \"-s -X main.c=d -X main.e=$REVISION\" -o web ./cmd/web\n\
+            RUN go build -o cli ./cmd/cli && go build ./cmd/tool\n\
+            FROM b\nCOPY --from=one /src/web /src/cli /bin/\nCMD [\"/bin/web\"]";
+        let files = [
+            "go.mod",
+            "cmd/web/main.go",
+            "cmd/cli/main.go",
+            "cmd/tool/main.go",
+        ];
+        let mut tree = Tree(files.map(|path| (path.to_owned(), String::new())).into());
+        tree.0
+            .insert("Dockerfile".to_owned(), dockerfile.to_owned());
+        let service = Service::new(&tree, "cmd/web/main.go", Some(80), Some(Protocol::Http));
+        let text = format!("[build]\nadapter = 'go'\nentry = '.'\n{}", service.build);
+        let file = File::parse(&text).unwrap();
+        assert_eq!(file.build_flags, ["-tags=b", "-ldflags=-X main.c=d"]);
+        assert_eq!(file.programs, [("/bin/cli".into(), "./cmd/cli".into())]);
+        let starts = [
+            "Dockerfile:5: the value of -X main.e",
+            "Dockerfile:6: ./cmd/cli has other",
+        ];
+        let mut warnings = service.warnings.iter().zip(starts);
+        let is_expected =
+            service.warnings.len() == 2 && warnings.all(|(text, start)| text.starts_with(start));
+        assert!(is_expected, "{:?}", service.warnings);
     }
 
     #[test]

@@ -30,6 +30,8 @@ pub(super) struct Files {
     built: Option<PathBuf>,
     /// Absolute paths in the image, and their files or directories.
     named: Vec<(String, PathBuf)>,
+    /// Absolute paths in the image, and the further programs that the adapter has built for them.
+    programs: Vec<(String, PathBuf)>,
     /// A directory and its fallback.
     site: Option<(PathBuf, Option<String>)>,
     /// Settings and secrets, which are left out of every directory.
@@ -56,11 +58,16 @@ impl Files {
         let inside = |path: &PathBuf| dir.join(path).components().collect::<PathBuf>();
         let settings = file.env_files.iter().chain(&file.runtime_config_file);
         let migrations = file.migrations.iter().map(|(_, folder)| folder);
-        let named = file.files.iter();
+        let (named, output) = (file.files.iter(), adapter::Output::of(&dir));
         Self {
             config: Some(file.image.clone()).filter(|config| *config != ImageConfig::default()),
             built: file.adapter.map(|_| dir.clone()),
             named: Vec::from_iter(named.map(|(path, from)| (path.clone(), inside(from)))),
+            programs: Vec::from_iter(
+                file.programs
+                    .iter()
+                    .map(|(path, _)| (path.clone(), output.program(path))),
+            ),
             site: (file.site.as_ref()).map(|site| (inside(&site.directory), site.fallback.clone())),
             private: (settings.chain(migrations).chain([&FILE.into()]).map(inside)).collect(),
         }
@@ -121,6 +128,13 @@ impl Files {
             .collect();
         if let Some(project) = &self.built {
             packed.add_built(project, &mut lister)?;
+        }
+        for (path, from) in &self.programs {
+            // Each build writes the file again, so its time would change the image.
+            let mut layer = FileLayer::new(false);
+            let added = layer.add_file(Path::new(path.trim_start_matches('/')), from);
+            added.with_context(|| format!("cannot read {}; build the project", from.display()))?;
+            packed.layers.push(layer.finish()?);
         }
         for (path, from) in &self.named {
             let mut others = self.named.iter().map(|(other, _)| other);

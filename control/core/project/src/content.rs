@@ -1,4 +1,4 @@
-//! The keys that say what goes into the image: `build.adapter`, `[files]` and `[static]`.
+//! The keys that say what goes into the image: `[build]`, `[files]` and `[static]`.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -77,6 +77,23 @@ pub(crate) fn file(path: &str, source: &str) -> Result<(String, PathBuf), String
     Ok((format!("/{inner}"), values::path(source)?))
 }
 
+/// An absolute path in the image, and the main package that is built for it.
+pub(crate) fn program(path: &str, entry: &str) -> Result<(String, String), String> {
+    let is_file =
+        |path: &str| path.starts_with('/') && shortest(path).is_some_and(|one| !one.is_empty());
+    match is_file(path) {
+        true => Ok((file(path, ".")?.0, values::nonempty(entry)?)),
+        false => Err("expected \"/PATH\" = \"PACKAGE\"".to_owned()),
+    }
+}
+
+pub(crate) fn flag(text: &str) -> Result<String, String> {
+    match text.starts_with('-') {
+        true => Ok(text.to_owned()),
+        false => Err("expected a flag with its value, such as -tags=prod".to_owned()),
+    }
+}
+
 /// The path without `.` and extra slashes; `None` if it has `..`.
 fn shortest(path: &str) -> Option<String> {
     let mut names = Vec::new();
@@ -116,6 +133,15 @@ mod tests {
             ("image.cmd = ['--quiet']", "the program's path"),
             ("image.entrypoint = ['/bin/sh', '-c']", "no shell"),
             ("build.entry = 'a.py'", "requires `adapter`"),
+            ("build.flags = ['-tags', 'a']", "such as -tags=prod"),
+            ("build.flags = ['-a']", "requires the adapter `go`"),
+            ("build.programs.'/a' = 'b'", "requires the adapter `go`"),
+            ("build.programs.'/' = 'b'", "\"PACKAGE\""),
+            ("build.programs.'/.euston/a' = 'b'", "reserved"),
+            (
+                "build = {adapter = 'go', entry = '.', programs.'/a' = 'b'}\nimage.cmd = ['/a']",
+                "/a is named twice",
+            ),
             (
                 "source = 'a.wasm'\nbuild = {adapter = 'python', entry = 'a.py'}",
                 "cannot be combined with `source`",

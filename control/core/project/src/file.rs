@@ -160,6 +160,8 @@ pub(crate) mod tests {
             "sqlite_files",
             "adapter",
             "entry",
+            "build_flags",
+            "programs",
             "mode",
         ];
         assert_eq!(unset, expected);

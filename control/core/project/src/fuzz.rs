@@ -2,7 +2,7 @@
 
 use fuzz_support::Target;
 
-use crate::dockerfile::{Dockerfile, Entry, words};
+use crate::dockerfile::{Entry, words};
 use crate::env_file::{self, EnvFile, Outside};
 use crate::migrations::{Script, hazards, select};
 use crate::{Settings, SpinManifest};
@@ -89,8 +89,12 @@ pub fn dockerfile(data: &[u8]) {
     let directories = ["", "a", "web"].map(|path| (path.to_owned(), Entry::Directory));
     let files = ["a/a", "a/é", "é", "shop.yaml"].map(|path| (path.to_owned(), Entry::File));
     let entries = directories.into_iter().chain(files).collect();
-    let file = Dockerfile::parse(&text, &entries).unwrap_or_default();
+    let (file, programs) = crate::dockerfile::read(&text, &entries).unwrap_or_default();
     let lines = 1..=text.split('\n').count();
+    for program in programs {
+        assert!(lines.contains(&program.line) && entries.contains_key(&program.package));
+        assert!(program.path.is_none_or(|path| path.starts_with('/')));
+    }
     assert!(file.warnings.iter().all(|(line, _)| lines.contains(line)));
     assert!(
         file.config

@@ -31,6 +31,23 @@ mod spin;
 mod sqlite_files;
 pub mod values;
 
+#[doc(hidden)]
+pub mod internal {
+    use std::collections::BTreeMap;
+
+    use crate::Invalid;
+    pub use crate::dockerfile::go_build::GoProgram;
+    use crate::dockerfile::{self, Dockerfile, Entry};
+
+    /// As [`Dockerfile::parse`], with the Go programs that the file builds.
+    pub fn read_dockerfile(
+        text: &str,
+        entries: &BTreeMap<String, Entry>,
+    ) -> Result<(Dockerfile, Vec<GoProgram>), Invalid> {
+        dockerfile::read(text, entries)
+    }
+}
+
 pub use commands::{ReleaseCommand, Worker};
 pub use content::{Adapter, Site};
 pub use edition::{Defaults, Edition};

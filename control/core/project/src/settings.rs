@@ -36,6 +36,10 @@ pub struct Settings {
     pub adapter: Option<Adapter>,
     /// Set if `adapter` is.
     pub entry: Option<String>,
+    /// Arguments of `go build`.
+    pub build_flags: Vec<String>,
+    /// Absolute paths in the image, and the further entries that are built for them.
+    pub programs: Vec<(String, String)>,
     /// Absolute paths in the image, and their files or directories.
     pub files: Vec<(String, PathBuf)>,
     pub image: ImageConfig,
@@ -91,6 +95,8 @@ impl Settings {
             sqlite_files: keys.entries(sqlite_files::KEY, sqlite_files::entry)?,
             adapter,
             entry: keys.string("build.entry", values::nonempty)?,
+            build_flags: keys.list("build.flags", content::flag)?,
+            programs: keys.entries("build.programs", content::program)?,
             files: keys.entries("files", content::file)?,
             image: ImageConfig::read(&mut keys)?,
             protocol: keys.string("protocol", str::parse)?,
@@ -156,9 +162,30 @@ impl Settings {
         keys.require("build.adapter", self.entry.is_some(), "requires `entry`")?;
         let why = "cannot be combined with `source`";
         keys.require("build.adapter", self.source.is_none(), why)?;
+        for key in ["build.flags", "build.programs"] {
+            keys.require(
+                key,
+                self.adapter == Some(Adapter::Go),
+                "requires the adapter `go`",
+            )?;
+        }
         let mut paths = BTreeSet::new();
-        match self.files.iter().find(|(path, _)| !paths.insert(path)) {
-            Some((path, _)) => keys.require("files", false, &format!("{path} is named twice")),
+        if let Some((path, _)) = self
+            .files
+            .iter()
+            .find(|(path, _)| !paths.insert(path.clone()))
+        {
+            keys.require("files", false, &format!("{path} is named twice"))?;
+        }
+        paths.extend(self.image.program_path());
+        match self
+            .programs
+            .iter()
+            .find(|(path, _)| !paths.insert(path.clone()))
+        {
+            Some((path, _)) => {
+                keys.require("build.programs", false, &format!("{path} is named twice"))
+            }
             None => Ok(()),
         }
     }

@@ -2,6 +2,8 @@
 //!
 //! Follows <https://docs.docker.com/reference/dockerfile/>. A base image is assumed to set no entrypoint or working directory.
 
+pub(crate) mod go_build;
+mod programs;
 mod stage;
 mod start;
 #[cfg(test)]
@@ -13,6 +15,7 @@ use std::collections::BTreeMap;
 
 use parse_dockerfile::{Command, Instruction};
 
+use self::go_build::GoProgram;
 use self::stage::{Context, Stage};
 use crate::image::ImageConfig;
 use crate::reader::Invalid;
@@ -67,49 +70,73 @@ impl Dockerfile {
     /// # Errors
     /// If it cannot be parsed, or the file is too large.
     pub fn parse(text: &str, entries: &BTreeMap<String, Entry>) -> Result<Self, Invalid> {
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-        let text = Vec::from_iter(text.split('\n').map(fill_empty_entrypoint)).join("\n");
-        let parsed = parse_dockerfile::parse(&text).map_err(|error| Invalid {
-            line: error.line().max(1),
-            message: "it cannot be parsed".to_owned(),
-        })?;
-        if text.len() > BYTES_MAX || parsed.stages().len() > STAGES_MAX {
-            let message = format!("it has over {BYTES_MAX} bytes or {STAGES_MAX} stages");
-            return Err(Invalid { line: 1, message });
-        }
-        let escape = parsed.parser_directives.escape.as_ref();
-        let mut context = Context {
-            text: &text,
-            escape: escape.map_or('\\', |one| one.value.value),
-            entries,
-            globals: Stage::default(),
-            stages: Vec::new(),
-        };
-        let (mut stage, mut run_words) = (Stage::default(), Vec::new());
-        for (index, instruction) in parsed.instructions.iter().enumerate() {
-            if let Instruction::From(from) = instruction {
-                match index == parsed.global_args().len() {
-                    true => context.globals = stage,
-                    false => context.stages.push(stage),
-                }
-                stage = Stage::new(from, &context);
-                continue;
+        read(text, entries).map(|(dockerfile, _)| dockerfile)
+    }
+}
+
+/// Also returns the Go programs that it builds: first those of the image, and then the others without their paths.
+pub(crate) fn read(
+    text: &str,
+    entries: &BTreeMap<String, Entry>,
+) -> Result<(Dockerfile, Vec<GoProgram>), Invalid> {
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let text = Vec::from_iter(text.split('\n').map(fill_empty_entrypoint)).join("\n");
+    let parsed = parse_dockerfile::parse(&text).map_err(|error| Invalid {
+        line: error.line().max(1),
+        message: "it cannot be parsed".to_owned(),
+    })?;
+    if text.len() > BYTES_MAX || parsed.stages().len() > STAGES_MAX {
+        let message = format!("it has over {BYTES_MAX} bytes or {STAGES_MAX} stages");
+        return Err(Invalid { line: 1, message });
+    }
+    let escape = parsed.parser_directives.escape.as_ref();
+    let mut context = Context {
+        text: &text,
+        escape: escape.map_or('\\', |one| one.value.value),
+        entries,
+        globals: Stage::default(),
+        stages: Vec::new(),
+    };
+    let (mut stage, mut run_words) = (Stage::default(), Vec::new());
+    for (index, instruction) in parsed.instructions.iter().enumerate() {
+        if let Instruction::From(from) = instruction {
+            match index == parsed.global_args().len() {
+                true => context.globals = stage,
+                false => context.stages.push(stage),
             }
-            if let Instruction::Run(run) = instruction {
-                let mut texts = Vec::from_iter(run.here_docs.iter().map(|doc| &*doc.value));
-                match &run.arguments {
-                    Command::Shell(script) => texts.push(script.value),
-                    Command::Exec(list) => texts.extend(list.value.iter().map(|one| &*one.value)),
-                    _ => {}
-                }
-                let words = texts.into_iter().flat_map(str::split_whitespace);
-                run_words.extend(words.map(|word| word.trim_matches(['"', '\'', ';']).to_owned()));
-            }
-            stage.apply(instruction, &context);
+            stage = Stage::new(from, &context);
+            continue;
         }
-        Ok(Self {
+        if let Instruction::Run(run) = instruction {
+            let mut texts = Vec::from_iter(run.here_docs.iter().map(|doc| &*doc.value));
+            match &run.arguments {
+                Command::Shell(script) => texts.push(script.value),
+                Command::Exec(list) => texts.extend(list.value.iter().map(|one| &*one.value)),
+                _ => {}
+            }
+            for text in &texts {
+                stage.build_programs(context.line(&run.run), text, &context);
+            }
+            let words = texts.into_iter().flat_map(str::split_whitespace);
+            run_words.extend(words.map(|word| word.trim_matches(['"', '\'', ';']).to_owned()));
+        }
+        stage.apply(instruction, &context);
+    }
+    let mut programs = stage.programs.clone();
+    for earlier in context.stages.iter().flat_map(|stage| &stage.programs) {
+        if !programs.iter().any(|one| one.package == earlier.package) {
+            let path = None;
+            programs.push(GoProgram {
+                path,
+                ..earlier.clone()
+            });
+        }
+    }
+    Ok((
+        Dockerfile {
             run_words,
             ..stage.finish()
-        })
-    }
+        },
+        programs,
+    ))
 }

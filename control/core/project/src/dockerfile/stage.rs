@@ -5,6 +5,8 @@ use std::path::Path;
 
 use parse_dockerfile::{Flag, FromInstruction, HealthcheckArguments, Instruction, Keyword, Source};
 
+use super::go_build::{self, GoProgram};
+use super::programs::{self, PROGRAMS_MAX};
 use super::start::{Start, file_name, is_wrapper};
 use super::words::{self, Variables};
 use super::{Copied, Dockerfile, Entry, wildcard};
@@ -44,7 +46,7 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    fn line(&self, keyword: &Keyword) -> usize {
+    pub(super) fn line(&self, keyword: &Keyword) -> usize {
         let before = self.text.bytes().take(keyword.span.start);
         1 + before.filter(|byte| *byte == b'\n').count()
     }
@@ -79,6 +81,7 @@ pub(super) struct Stage {
     has_own_cmd: bool,
     ports: Vec<u16>,
     transfers: Vec<Transfer>,
+    pub(super) programs: Vec<GoProgram>,
     first_run: Option<usize>,
     warnings: Vec<(usize, String)>,
 }
@@ -149,6 +152,18 @@ impl Stage {
             // A sandbox has no users, and labels do not affect a container.
             _ => {}
         }
+    }
+
+    /// Notes the Go programs that a script of a `RUN` builds.
+    pub(super) fn build_programs(&mut self, line: usize, script: &str, context: &Context) {
+        let builds = go_build::commands(script, &self.variables);
+        for build in builds.iter().take(PROGRAMS_MAX) {
+            let origin = |path: &str| self.origin(path, context);
+            let built =
+                programs::built((line, build), &self.absolute("."), context.entries, origin);
+            self.programs.extend(built);
+        }
+        self.programs.truncate(PROGRAMS_MAX);
     }
 
     fn declare(&mut self, text: &str, context: &Context) {
@@ -226,8 +241,16 @@ impl Stage {
                     wildcard::select(&path, context.entries.keys().map(|one| resolve("/", one)))
                 }
             };
-            let paths = matches.unwrap_or_else(|| [path].into());
             let directory = self.absolute(target);
+            let to = (
+                &*directory,
+                target.ends_with('/') || self.is_directory(&directory),
+            );
+            let built = stage.iter().flat_map(|stage| &stage.programs);
+            let copies = Vec::from_iter(built.filter_map(|one| programs::copied(one, &path, to)));
+            self.programs.extend(copies);
+            self.programs.truncate(PROGRAMS_MAX);
+            let paths = matches.unwrap_or_else(|| [path].into());
             let is_directory =
                 target.ends_with('/') || paths.len() > 1 || self.is_directory(&directory);
             for path in paths {
@@ -347,6 +370,7 @@ impl Stage {
         {
             match source {
                 _ if program.as_ref() == Some(&destination) || is_wrapper(&destination) => {}
+                None if self.programs.iter().any(|one| one.path.as_ref() == Some(&destination)) => {}
                 None if bare_name == Some(file_name(&destination)) => {}
                 Some(source) => files.push(Copied { line, source, destination, is_match }),
                 None if is_match => self.warn(line, "its pattern matches no files of the project, or too many; list those that the service reads under [files]"),

@@ -202,4 +202,12 @@ proptest! {
     ) {
         crate::fuzz::dockerfile(format!("FROM a\n{lines}").as_bytes());
     }
+
+    #[test]
+    fn the_invariants_hold_for_any_go_commands(
+        words in r#"(go build |go install |cd |-o |-tags |-ldflags |-X |-C |&& |; |a|é|web|/|\.|\.go|\*|\$A|\$\(|\)|`|"|'|\\| |=){0,16}"#,
+    ) {
+        let text = format!("FROM a\nCOPY . /\nRUN go build {words}\nFROM b\nCOPY --from=0 / /é");
+        crate::fuzz::dockerfile(text.as_bytes());
+    }
 }

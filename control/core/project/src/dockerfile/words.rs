@@ -7,6 +7,9 @@ use std::str::Chars;
 /// Bounds values that are built from each other.
 pub(crate) const VALUE_BYTES_MAX: usize = 4096;
 
+/// Stands for a value that depends on the build. No argument of a process can contain it.
+pub(super) const UNKNOWN: char = '\0';
+
 /// `None` is a value that could not be determined.
 pub(super) type Variables = BTreeMap<String, Option<String>>;
 
@@ -29,6 +32,32 @@ pub(super) fn split(text: &str, escape: char) -> Vec<&str> {
 
 /// Removes quotes and replaces variables. `None` if it is malformed, or depends on the base image or a build argument.
 pub(super) fn expand(text: &str, escape: char, variables: &Variables) -> Option<String> {
+    expand_with(text, escape, &['$'], |_, chars| variable(chars, variables))
+}
+
+/// The same for a word of a shell command, with [`UNKNOWN`] in place of each value that cannot be determined.
+pub(super) fn expand_known(text: &str, variables: &Variables) -> String {
+    let expanded = expand_with(text, '\\', &['$', '`'], |sign, chars| {
+        let end = match sign {
+            '`' => Some(sign),
+            _ => chars.next_if_eq(&'(').map(|_| ')'),
+        };
+        let value = match end {
+            Some(end) => chars.find(|c| *c == end).and(None),
+            None => variable(chars, variables),
+        };
+        Some(value.unwrap_or(UNKNOWN.into()))
+    });
+    expanded.unwrap_or(UNKNOWN.into())
+}
+
+/// `substitute` reads what follows one of the `signs`, and returns its value.
+fn expand_with(
+    text: &str,
+    escape: char,
+    signs: &[char],
+    substitute: impl Fn(char, &mut Peekable<Chars>) -> Option<String>,
+) -> Option<String> {
     let (mut chars, mut quote, mut value) = (text.chars().peekable(), None, String::new());
     while let Some(c) = chars.next() {
         match quote {
@@ -40,7 +69,7 @@ pub(super) fn expand(text: &str, escape: char, variables: &Variables) -> Option<
                 let escaped = chars.next_if(|next| ['"', '$', escape].contains(next));
                 value.push(escaped.unwrap_or(c));
             }
-            _ if c == '$' => value += &variable(&mut chars, variables)?,
+            _ if signs.contains(&c) => value += &substitute(c, &mut chars)?,
             _ => value.push(c),
         }
         if value.len() > VALUE_BYTES_MAX {
