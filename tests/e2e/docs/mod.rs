@@ -43,6 +43,7 @@ pages! {
     languages: "guides/languages",
     migrations: "guides/migrations",
     network: "guides/network",
+    operators: "guides/operators",
     protect: "guides/protect",
     python: "guides/python",
     python_native: "guides/python-native",
