@@ -39,7 +39,7 @@ module.exports = {
     fs.mkdirSync("p/q", { recursive: true });
     fs.symlinkSync(path.resolve("p/q"), "absolute");
     fs.writeFileSync("absolute/../beside", "");
-    fs.renameSync("absolute", "p/moved");
+    fs.renameSync("absolute", "absolute/../moved");
     return [fs.readlinkSync("p/moved") === path.resolve("p/q"), fs.readdirSync("p"), await codeOf(promises.unlink("p/beside/"))];
   },
   // graceful-fs replaces the function with one that caches.

@@ -1,6 +1,6 @@
 // The synchronous calls of `node:fs` on names and directories.
 
-import { dirname, join, relative as relativePath, resolve } from "node:path";
+import { basename, dirname, join, relative as relativePath, resolve } from "node:path";
 import { validateBoolean, validateInteger } from "#std/internal/validation.js";
 import type { DirectoryEntry, DirectoryEntryStream } from "wasi:filesystem/types@0.2.12";
 import { type Given, type Options, optionsOf } from "./descriptors.ts";
@@ -120,11 +120,13 @@ function symlink(target: string, path: string): void {
 
 function rename(from: string, to: string): void {
   const target = dirname(from) !== dirname(to) && lstat(from, IF_PRESENT)?.isSymbolicLink() && readlink(from);
+  // The new path may lead through the link itself, so it is resolved first.
+  const moved = target && target.startsWith("/") && stat(dirname(to), IF_PRESENT) && join(realpath(dirname(to)), basename(to));
   at(to, "rename", (other, name) => at(from, "rename", (mount, relative) => mount.renameAt(relative, other, name)));
   // An absolute target is stored relative to the link's directory.
-  if (target && readlink(to) !== target) {
-    pathCalls.unlink(to);
-    symlink(target, to);
+  if (target && moved && readlink(moved) !== target) {
+    pathCalls.unlink(moved);
+    symlink(target, moved);
   }
 }
 
