@@ -7,8 +7,9 @@ use crate::message::{RESPONSE_HEAD_BYTES_MAX, nominate_te};
 use crate::protocol::BackendProtocol;
 use crate::relay::Relay;
 use crate::socket_table::Stream;
+use euston_tls::internal::origin_form;
 use futures::future::BoxFuture;
-use http::{HeaderValue, Request, Response, Uri, Version, header};
+use http::{HeaderValue, Request, Response, header};
 use http_body_util::BodyExt;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -83,20 +84,6 @@ pub(crate) fn upgrade<'a>(
 /// Drives a connection until its response is read. The reader of the response sees any error.
 pub(crate) async fn drive(connection: impl Future<Output = Result<(), hyper::Error>>) {
     let _ = connection.await;
-}
-
-/// Converts a request to origin form: only the path in the URI, and the host in a header.
-pub(crate) fn origin_form(mut request: Request<Body>) -> Request<Body> {
-    if let Some(authority) = request.uri().authority()
-        && !request.headers().contains_key(header::HOST)
-        && let Ok(host) = HeaderValue::from_str(authority.as_str())
-    {
-        request.headers_mut().insert(header::HOST, host);
-    }
-    let path = request.uri().path_and_query().cloned();
-    *request.uri_mut() = path.map_or_else(|| Uri::from_static("/"), Uri::from);
-    *request.version_mut() = Version::HTTP_11;
-    request
 }
 
 /// Prepares the only request of a connection, which is then closed or upgraded.

@@ -34,7 +34,8 @@ mod trust;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::pod::{
-        HandshakeError, POD_SOCKET, PodClient, PodConnection, Stream, Unanswered, Usage, usage_of,
+        HandshakeError, POD_SOCKET, PodClient, PodConnection, Stream, Unanswered, Usage,
+        origin_form, usage_of,
     };
 }
 

@@ -233,12 +233,15 @@ pub fn usage_of(request: &Request<ClientBody>) -> Usage {
     }
 }
 
-/// Moves the URI's host to the header, unless that is set.
-fn origin_form(mut request: Request<ClientBody>) -> Request<ClientBody> {
-    let host = request.uri().authority();
-    if let Some(host) = host.and_then(|host| HeaderValue::from_str(host.as_str()).ok()) {
-        request.headers_mut().entry(HOST).or_insert(host);
+/// Converts a request to HTTP/1.1's origin form: only the path in the URI, and the host in a header, unless that is set.
+pub fn origin_form<B>(mut request: Request<B>) -> Request<B> {
+    if let Some(authority) = request.uri().authority()
+        && !request.headers().contains_key(HOST)
+        && let Ok(host) = HeaderValue::from_str(authority.as_str())
+    {
+        request.headers_mut().insert(HOST, host);
     }
+    *request.version_mut() = http::Version::HTTP_11;
     let path = request.uri().path_and_query().cloned();
     *request.uri_mut() = Uri::from(path.unwrap_or(PathAndQuery::from_static("/")));
     request
