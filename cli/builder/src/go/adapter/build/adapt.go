@@ -24,7 +24,7 @@ var prefersLinux = regexp.MustCompile(`^github\.com/(fsnotify/fsnotify(/internal
 var isBolt = regexp.MustCompile(`^(go\.etcd\.io|github\.com/(coreos|etcd-io))/bbolt(/internal/common)?$`).MatchString
 
 // An adaptation chooses, for each package outside the standard library, its files for wasip1 or those for Linux.
-// The project's own packages try Linux first, and others try it if they do not compile.
+// The project's own packages try Linux first, and others try it if they or their importers do not compile.
 type adaptation struct {
 	*toolchain
 	adapter   string
@@ -42,6 +42,8 @@ type choice struct {
 	failure string
 	// A function that always fails, because of which the package is trying its files for other systems.
 	avoided string
+	// An importer uses a name that only the files for Linux declare.
+	isNeeded bool
 }
 
 // adaptPackages changes the overlay until every package compiles.
@@ -56,6 +58,12 @@ func adaptPackages(t *toolchain, adapter, entry string) error {
 			return err
 		} else if found {
 			// The imports of the originals are no longer in the program.
+			compile = false
+			continue
+		}
+		if found, err := a.supplyMissingNames(all); err != nil {
+			return err
+		} else if found {
 			compile = false
 			continue
 		}
@@ -162,6 +170,34 @@ func (a *adaptation) replace(p *pkg, overlays ...string) (string, error) {
 	return dir, nil
 }
 
+var missingName = regexp.MustCompile(`(?:undefined: \w+\.|has no field or method |unknown field )([A-Z]\w*)`)
+
+// supplyMissingNames reports whether it has given a package its files for Linux, because they declare what an importer lacks.
+func (a *adaptation) supplyMissingNames(all []*pkg) (found bool, _ error) {
+	for _, importer := range all {
+		if importer.Error == nil {
+			continue
+		}
+		for _, name := range missingName.FindAllStringSubmatch(importer.Error.Err, -1) {
+			declaration := regexp.MustCompile(`(?m)^(func (\([^)]*\) )?|type |var |const |\t)` + name[1] + `\b`)
+			declares := func(file sourceFile) bool { return !file.selected && declaration.MatchString(file.text) }
+			for _, p := range all {
+				c := a.choices[p.ImportPath]
+				if c == nil || c.undo != nil || c.failure != "" || c.isNeeded {
+					continue
+				}
+				if slices.Contains(importer.Imports, p.ImportPath) && slices.ContainsFunc(c.differing, declares) {
+					found, c.isNeeded, c.avoided = true, true, ""
+					if err := a.useLinuxFiles(p, c); err != nil {
+						return false, err
+					}
+				}
+			}
+		}
+	}
+	return found, nil
+}
+
 // retry gives a package that does not compile its other files, or fails.
 func (a *adaptation) retry(p *pkg, c *choice) error {
 	message := a.readable(p.Error.Err)
@@ -189,7 +225,7 @@ var systemName = regexp.MustCompile(`\b(syscall|unix)\.[A-Z]\w*`)
 
 // avoidFailingCall reports whether it has given a package its files for other systems, which need no such call.
 func (a *adaptation) avoidFailingCall(c *choice) bool {
-	if c.undo == nil || c.failure != "" || !slices.ContainsFunc(c.differing, func(file sourceFile) bool { return file.selected }) {
+	if c.undo == nil || c.failure != "" || c.isNeeded || !slices.ContainsFunc(c.differing, func(file sourceFile) bool { return file.selected }) {
 		return false
 	}
 	for _, file := range c.differing {

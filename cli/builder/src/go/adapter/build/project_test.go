@@ -181,6 +181,19 @@ func TestAnOwnPackageAvoidsAFailingCallIfItsOtherFilesCompile(t *testing.T) {
 	}
 }
 
+func TestADependencyGetsItsLinuxFilesForANameThatItsImporterLacks(t *testing.T) {
+	for declaration, use := range map[string]string{"func Text": "lib.Text", "func (Terminal) Text": "lib.Terminal{}.Text"} {
+		enterProject(t, files{
+			"lib.go":       "package lib\ntype Terminal struct{}",
+			"lib_linux.go": "package lib\n" + declaration + `() string { return "from Linux" }`,
+		})
+		write(t, ".", files{"main.go": "package main\nimport \"example.com/lib\"\nfunc main() { println(" + use + "()) }"})
+		if module, err := buildHere(t, "."); err != nil || !strings.Contains(module, "from Linux") {
+			t.Errorf("%s: %v", use, err)
+		}
+	}
+}
+
 func TestTheEntryMustBeOneMainPackage(t *testing.T) {
 	enterProject(t, library)
 	for entry, want := range (files{"example.com/lib": "is not one main package", "./absent": "directory not found"}) {
