@@ -35,7 +35,7 @@ func init() {
 		header := must(tar.FileInfoHeader(must(os.Stat(dir+"/a")), ""))
 		say(header.Mode, header.Uid == os.Getuid(), file.Chown(os.Getuid(), -1))
 		parent, space := must(os.Open(dir)), new(unix.Statfs_t)
-		say(parent.Sync(), parent.Close(), unix.Statfs(dir, space), 0 < space.Bavail && space.Bavail <= space.Blocks)
+		say(parent.Sync(), parent.Close(), unix.Statfs(dir, space), 0 < space.Bavail && space.Bavail <= space.Blocks, space.Type != 0)
 	})
 	checks["paths"] = inDirectory(func(say report, dir string) {
 		ok(errors.Join(os.MkdirAll(dir+"/a/b", 0o777), os.Symlink("a/b", dir+"/link"), os.WriteFile(dir+"/link/../f", nil, 0o666)))

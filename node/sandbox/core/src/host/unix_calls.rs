@@ -165,6 +165,9 @@ pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
         };
         run_blocking(move || metadata::capacity(&base, room))
     });
+    define!("file-system-type", guest, handle, base, () => {
+        run_blocking(move || metadata::file_system_type(&base))
+    });
     define!("lock", guest, handle, file, (kind: LockKind) => {
         with_locks(guest, move |locks| locks.lock(&file, kind.into()))
     });

@@ -24,8 +24,8 @@ module.exports = {
     return [process.umask(0o22), fs.readdirSync("copy").map((name) => modeOf(`copy/${name}`)), modeOf(fs.mkdtempSync("t")), access];
   },
   async volume() {
-    const [{ uid, gid }, { bavail, blocks }, directory] = [fs.statSync("."), fs.statfsSync("."), await promises.open(".")];
-    return [uid === process.getuid(), uid === os.userInfo().uid, fs.chownSync(".", uid, gid), bavail > 0 && bavail <= blocks, await directory.sync(), await codeOf(directory.read()), await directory.close()];
+    const [{ uid, gid }, { bavail, blocks, type }, directory] = [fs.statSync("."), fs.statfsSync("."), await promises.open(".")];
+    return [uid === process.getuid(), uid === os.userInfo().uid, fs.chownSync(".", uid, gid), bavail > 0 && bavail <= blocks, type > 0, await directory.sync(), await codeOf(directory.read()), await directory.close()];
   },
   manyFiles: () => Array.from({ length: 1100 }, () => fs.openSync(".")).map((fd) => fs.closeSync(fd)).length,
   async laterWrites() {

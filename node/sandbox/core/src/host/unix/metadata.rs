@@ -130,6 +130,14 @@ fn set_initial_mode(file: &File, mode: u32) -> io::Result<()> {
     })
 }
 
+pub(in crate::host) fn file_system_type(base: &Open) -> io::Result<u64> {
+    let kind = i128::from(rustix::fs::fstatfs(&base.file)?.f_type);
+    let kind = u64::try_from(kind)
+        .ok()
+        .filter(|_| cfg!(target_os = "linux"));
+    Ok(kind.unwrap_or(0))
+}
+
 pub(in crate::host) fn capacity(base: &Open, room: Room) -> io::Result<Capacity> {
     let disk = rustix::fs::fstatvfs(&base.file)?;
     Ok(Capacity {

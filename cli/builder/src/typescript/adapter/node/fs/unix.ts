@@ -37,10 +37,13 @@ function callsOn(host: NonNullable<typeof unix>): object {
       use(fd, "fchmod", (file) => change(file, ""));
     },
     statfs(path: Path, options?: Options): object {
-      const { bytes, freeBytes, files, freeFiles } = at(path, "statfs", (mount, relative) => (host.stat(mount, relative, true), host.space(mount)));
+      const { type, bytes, freeBytes, files, freeFiles } = at(path, "statfs", (mount, relative) => {
+        host.stat(mount, relative, true);
+        return { ...host.space(mount), type: host.fileSystemType(mount) };
+      });
       const number = options?.bigint ? BigInt : Number;
       const free = number(freeBytes / BLOCK_BYTES);
-      return { type: number(0), bsize: number(BLOCK_BYTES), frsize: number(BLOCK_BYTES), blocks: number(bytes / BLOCK_BYTES), bfree: free, bavail: free, files: number(files), ffree: number(freeFiles) };
+      return { type: number(type), bsize: number(BLOCK_BYTES), frsize: number(BLOCK_BYTES), blocks: number(bytes / BLOCK_BYTES), bfree: free, bavail: free, files: number(files), ffree: number(freeFiles) };
     },
   };
 }

@@ -62,6 +62,10 @@ func setCreationModes(file, directory uint32)
 //go:noescape
 func fileSpace(base uint32, r *result)
 
+//go:wasmimport euston:files/unix@0.1.0 file-system-type
+//go:noescape
+func fileSystemType(base uint32, r *result)
+
 //go:wasmimport euston:files/unix@0.1.0 lock
 //go:noescape
 func fileLock(file, kind uint32, r *result)

@@ -193,6 +193,10 @@ func (l location) space(st *Statfs_t) error {
 	}
 	free := r[2] / blockBytes
 	*st = Statfs_t{Bsize: blockBytes, Frsize: blockBytes, Namelen: NAME_MAX, Blocks: r[1] / blockBytes, Bfree: free, Bavail: free, Files: r[3], Ffree: r[4]}
+	if fileSystemType(l.base, &r); r.failed() {
+		return r.linuxErr(8)
+	}
+	st.Type = int64(r[1])
 	return nil
 }
 
