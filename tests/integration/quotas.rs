@@ -176,6 +176,23 @@ async fn what_ends_grows_or_is_counted_by_name_is_accounted_for() {
 }
 
 #[tokio::test]
+async fn a_quota_that_counts_itself_can_be_deleted() {
+    let plane = ControlPlane::start().await;
+    for (name, counted) in [("q", "resourcequotas"), ("r", "count/resourcequotas")] {
+        let made = post(&plane, QUOTAS, &quota(name, &json!({counted: "2"}))).await;
+        assert_eq!(made.status, 201, "{made:?}");
+    }
+    let delete = async |path: &str| {
+        let deleted = raw::send(&plane.client, "DELETE", path, JSON, "").await;
+        assert_eq!(deleted.status, 200, "{deleted:?}");
+    };
+    delete(&format!("{QUOTAS}/q")).await;
+    assert_eq!(used(&plane, "r").await["count/resourcequotas"], "1");
+    delete(QUOTAS).await;
+    assert_eq!(used(&plane, "r").await, Value::Null);
+}
+
+#[tokio::test]
 async fn defaults_and_bounds_of_a_namespace_reach_pods_and_claims() {
     let plane = ControlPlane::start().await;
     let range = json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "r"}, "spec": {"limits": [

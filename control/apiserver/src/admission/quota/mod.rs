@@ -105,8 +105,13 @@ impl Quotas {
         // Catch up with the writes of the previous lock holder.
         self.storage.fresh().await?;
         let quotas = self.quotas.within(namespace);
+        // A quota may count itself. Its deletion leaves no status to update, and a transaction writes each key once.
+        let is_quota = Arc::ptr_eq(request.resource.cache, self.quotas.cache());
+        let is_itself =
+            |quota: &ResourceQuota| is_quota && quota.metadata.name == object.meta().name;
         let companions = touched(&quotas)?
             .into_iter()
+            .filter(|(place, _)| !is_itself(&quotas[*place].1))
             .map(|(place, used)| {
                 let (entry, quota) = &quotas[place];
                 self.charged(entry, (**quota).clone(), used)
