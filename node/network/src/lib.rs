@@ -52,6 +52,7 @@ mod ipam;
 mod listeners;
 mod message;
 mod migration;
+mod name_server;
 pub mod netpolicy;
 mod nodeport;
 mod outside;

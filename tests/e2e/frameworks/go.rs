@@ -29,7 +29,8 @@ const POD_CHECKS: &[(&str, &[&str])] = &[
         &[
             "200 OK",
             "lookup absent.default.svc.cluster.local: no such host",
-            "a pod resolves only addresses; for other records, set Resolver.Dial or mount /etc/resolv.conf",
+            "[my-app.default.svc.cluster.local.]",
+            "_https._tcp.kubernetes.default.svc.cluster.local. kubernetes.default.svc.cluster.local. 443 <nil>",
         ],
     ),
     (

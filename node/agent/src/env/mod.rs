@@ -4,6 +4,7 @@
 pub(crate) mod downward;
 pub(crate) mod env_file;
 pub(crate) mod hosts;
+pub(crate) mod resolver;
 pub(crate) mod service_links;
 
 use crate::configs::{ConfigKey, ConfigKind, Found};

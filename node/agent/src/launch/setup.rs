@@ -3,7 +3,7 @@
 use super::Launcher;
 use super::settings::{self, PodSettings};
 use crate::configs::{ConfigKey, Configs, Found, ROOT_CA};
-use crate::env::{self, Env, Sources, env_file, hosts};
+use crate::env::{self, Env, Sources, env_file, hosts, resolver};
 use crate::images::{ImageCommand, PodEvents, PreparedImage, secrets};
 use crate::layout::volume_dir;
 use crate::network::sync;
@@ -83,10 +83,13 @@ impl ContainerSetup {
             if let Some(files) = &mut files {
                 files.mount_shared(&mut self.mounted);
             }
-            let hostname = launcher.fields.of_pod(pod, Some(ip)).hostname()? + "\n";
-            let base = layer::Base {
+            let etc = layer::Etc {
                 hosts: hosts::of_pod(pod, ip),
-                hostname: hostname.clone(),
+                hostname: launcher.fields.of_pod(pod, Some(ip)).hostname()? + "\n",
+                resolv_conf: resolver::file(pod),
+            };
+            let base = layer::Base {
+                etc: etc.clone(),
                 ca_bundle: ca_bundle.clone(),
                 image: files,
                 work_dir: self.work_dir.clone(),
@@ -95,8 +98,7 @@ impl ContainerSetup {
             root = layer::root(dir, attempt, &self.container, &mut self.mounted, base);
             if has_system_files {
                 let (has_root, bundle) = (root.is_some(), ca_bundle.as_deref());
-                let etc =
-                    layer::beside_root(dir, attempt, &self.mounted, has_root, hostname, bundle);
+                let etc = layer::beside_root(dir, attempt, &self.mounted, has_root, etc, bundle);
                 let etc =
                     etc.map_err(|error| format!("cannot write the container's /etc: {error}"))?;
                 system.mounts.extend(etc);

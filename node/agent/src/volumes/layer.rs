@@ -32,13 +32,27 @@ fn tenant(layer: &Path) -> Tenant {
     super::space::tenant(layer.ancestors().nth(2).unwrap_or(layer))
 }
 
+/// The pod's files in `/etc`.
+#[derive(Clone, Default)]
+pub(crate) struct Etc {
+    pub(crate) hosts: Hosts,
+    pub(crate) hostname: String,
+    pub(crate) resolv_conf: String,
+}
+
+impl Etc {
+    /// Writes the files whose names are not taken.
+    fn add_to(&self, etc: &Dir) -> io::Result<()> {
+        add_file(etc, "hosts", || Ok(hosts::file(&self.hosts).into()))?;
+        add_file(etc, "hostname", || Ok(self.hostname.clone().into()))?;
+        add_file(etc, "resolv.conf", || Ok(self.resolv_conf.clone().into()))
+    }
+}
+
 /// What a root contains apart from volumes.
 #[derive(Default)]
 pub(crate) struct Base {
-    /// The entries of `/etc/hosts`.
-    pub(crate) hosts: Hosts,
-    /// The contents of `/etc/hostname`.
-    pub(crate) hostname: String,
+    pub(crate) etc: Etc,
     /// The node's CA bundle, if it has to be copied.
     pub(crate) ca_bundle: Option<PathBuf>,
     pub(crate) image: Option<ImageFiles>,
@@ -75,8 +89,7 @@ fn make(layer: &Path, contents: &Contents) -> io::Result<()> {
 
 fn fill(fresh: &Path, contents: &Contents) -> io::Result<()> {
     let Base {
-        hosts,
-        hostname,
+        etc,
         ca_bundle,
         image,
         work_dir,
@@ -107,9 +120,14 @@ fn fill(fresh: &Path, contents: &Contents) -> io::Result<()> {
                 )
             })?;
     }
-    if root.is_dir("etc") {
-        root.write(vacate(&root, Path::new("etc/hosts"))?, hosts::file(hosts))?;
-        root.write(vacate(&root, Path::new("etc/hostname"))?, hostname)?;
+    if let Ok(dir) = root.open_dir("etc") {
+        vacate(&dir, Path::new("hosts"))?;
+        vacate(&dir, Path::new("hostname"))?;
+        // An image's own resolver configuration stays. Docker leaves an empty file in its place.
+        if dir.metadata("resolv.conf").is_ok_and(|old| old.len() == 0) {
+            vacate(&dir, Path::new("resolv.conf"))?;
+        }
+        etc.add_to(&dir)?;
     }
     for files in &contents.files {
         let inner = Path::new(files.guest.trim_start_matches('/'));
@@ -143,14 +161,14 @@ fn add_file(dir: &Dir, path: &str, read: impl FnOnce() -> io::Result<Vec<u8>>) -
     }
 }
 
-/// Provides the host name and the CA bundle where the root cannot: there is none, or a directory of single files hides its own.
+/// Provides the pod's files and the CA bundle where the root cannot: there is none, or a directory of single files hides its own.
 /// Returns a read-only `/etc` if the container has no other.
 pub(crate) fn beside_root(
     container_dir: &Path,
     attempt: i32,
     seen: &ContainerMounts,
     has_root: bool,
-    hostname: String,
+    files: Etc,
     ca_bundle: Option<&Path>,
 ) -> io::Result<Option<Mount>> {
     let open = |path: &Path| Dir::open_ambient_dir(path, ambient_authority());
@@ -163,11 +181,11 @@ pub(crate) fn beside_root(
             fs::read(bundle)
         })?;
     }
-    let hostname = Mutex::new(hostname);
+    let files = Mutex::new(files);
     let make = move |etc: &Path| {
-        let hostname = hostname.lock();
+        let files = files.lock();
         fs::create_dir_all(etc)?;
-        add_file(&open(etc)?, "hostname", || Ok(hostname.clone().into()))
+        files.add_to(&open(etc)?)
     };
     if let Some(files) = find("etc") {
         return make(files.host.path()).map(|()| None);
@@ -299,7 +317,10 @@ mod tests {
                 ..ContainerMounts::default()
             };
             let base = Base {
-                hosts: hosts.clone(),
+                etc: Etc {
+                    hosts: hosts.clone(),
+                    ..Etc::default()
+                },
                 work_dir: Some("/srv/app/".into()),
                 ..Base::default()
             };
@@ -342,6 +363,28 @@ mod tests {
         assert!(root.host.path().exists());
         remove(dir.path(), 3).await;
         assert!(!root.host.path().exists());
+    }
+
+    #[test]
+    fn an_image_keeps_its_resolver_configuration_unless_that_is_empty() {
+        for (own, expected) in [("", "pod"), ("image", "image")] {
+            let dir = tempfile::tempdir().unwrap();
+            let image = dir.path().join("image");
+            fs::create_dir_all(image.join("etc")).unwrap();
+            fs::write(image.join("etc/resolv.conf"), own).unwrap();
+            let base = Base {
+                etc: Etc {
+                    resolv_conf: "pod".into(),
+                    ..Etc::default()
+                },
+                image: Some(ImageFiles::new(image, ())),
+                ..Base::default()
+            };
+            let (container, mut seen) = Default::default();
+            let root = root(dir.path(), 0, &container, &mut seen, base).unwrap();
+            let file = root.host.ready().unwrap().join("etc/resolv.conf");
+            assert_eq!(fs::read_to_string(file).unwrap(), expected);
+        }
     }
 
     #[test]

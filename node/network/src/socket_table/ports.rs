@@ -20,6 +20,8 @@ const POD_SOCKETS_MAX: usize = 8_192;
 const POD_OUTSIDE_MAX: usize = 1_024;
 /// Concurrent external lookups per pod.
 const POD_LOOKUPS_MAX: usize = 16;
+/// A pod's unanswered datagrams and open connections to the name server.
+const POD_QUERIES_MAX: usize = 256;
 /// The ephemeral port range, as on Linux.
 const EPHEMERAL: std::ops::Range<u16> = 32_768..61_000;
 
@@ -99,7 +101,7 @@ struct Space {
 pub(crate) struct PodPorts {
     pub(crate) pod: IpAddr,
     pub(crate) budget: Arc<Budget>,
-    counts: [AtomicUsize; 4],
+    counts: [AtomicUsize; 5],
     space: Mutex<Space>,
     pods: Arc<SocketTable>,
 }
@@ -118,6 +120,7 @@ pub(crate) enum Resource {
     Remote,
     Outside,
     Lookups,
+    Queries,
 }
 
 impl Resource {
@@ -126,6 +129,7 @@ impl Resource {
             Self::Sockets | Self::Remote => POD_SOCKETS_MAX,
             Self::Outside => POD_OUTSIDE_MAX,
             Self::Lookups => POD_LOOKUPS_MAX,
+            Self::Queries => POD_QUERIES_MAX,
         }
     }
 }

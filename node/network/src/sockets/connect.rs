@@ -1,5 +1,6 @@
 //! Routes TCP connections.
 
+use super::queries;
 use super::router::SocketRouter;
 use crate::activator::ScaledRequest;
 use crate::broker;
@@ -51,7 +52,7 @@ impl SocketRouter {
     /// host. `from` is the socket's bound address, if any.
     #[inline(never)]
     pub(crate) fn connect<'a>(
-        &'a self,
+        self: &'a Arc<Self>,
         caller: &'a Caller,
         from: Option<SocketAddr>,
         to: SocketAddr,
@@ -83,6 +84,9 @@ impl SocketRouter {
             }
             if self.topology.is_service(ip) {
                 return Err(refused(to));
+            }
+            if SocketAddr::new(ip, to.port()) == queries::ADDRESS {
+                return Ok(self.to_name_server(caller, &client)?.with_peer(to));
             }
             if ip == BROKER_ADDRESS {
                 if to.port() != broker::PORT {

@@ -1,5 +1,6 @@
 //! UDP for pods. Delivery is best effort.
 
+use super::queries;
 use super::router::SocketRouter;
 use crate::caller::Caller;
 use crate::netpolicy::Peer;
@@ -135,6 +136,12 @@ impl UdpPort {
         }
         let from = own(self.caller.ip);
         let at = SocketAddr::new(ip, to.port());
+        if at == queries::ADDRESS {
+            let replies = self.queue.clone();
+            self.router
+                .take_query(&self.caller, &self.ports, bytes, replies);
+            return Ok(());
+        }
         let table = &self.router.table;
         let own = table.by_cluster_ip(ip);
         let found = match &own {

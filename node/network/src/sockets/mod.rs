@@ -2,7 +2,7 @@
 //!
 //! - `connect` routes a connection: to a pod of this node (`local`), to one of another node over a
 //!   `link`, through a Service to an endpoint, or outside. `datagrams` does the same for UDP, and
-//!   `lookup` resolves names.
+//!   `lookup` resolves names. `queries` answers DNS queries.
 //! - `node_port` receives datagrams from outside, and `replies` routes the replies.
 //! - `flows` enforces NetworkPolicies.
 
@@ -13,6 +13,7 @@ mod link;
 mod local;
 mod lookup;
 mod node_port;
+mod queries;
 mod replies;
 mod router;
 

@@ -24,6 +24,10 @@ const BROKER_SERVICE: (&str, &str) = ("knative-eventing", "broker-ingress");
 /// Its address for pods.
 pub(crate) const BROKER_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(169, 254, 0, 2));
 
+/// The name server in pods' `/etc/resolv.conf`.
+#[doc(hidden)]
+pub const NAME_SERVER_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(169, 254, 0, 3));
+
 /// What a name resolves to.
 #[derive(Debug, Clone)]
 pub enum Resolved {

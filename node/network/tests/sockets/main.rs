@@ -3,13 +3,14 @@
 // A test crate: the exemption of tests in clippy.toml does not reach its helpers.
 #![allow(clippy::unwrap_used)]
 
+mod dns;
 mod servers;
 
 use async_trait::async_trait;
 use euston_network::netpolicy::PodIdentity;
 use euston_network::sockets::{LookupError, PIPE_BYTES_MAX, Stream, TcpPort, UdpPort, Wire};
 use euston_network::{
-    Body, Caller, Dns, EgressClient, HttpHandler, NodePortEvent, NodePorts, NodePortsConfig,
+    Body, Caller, EgressClient, HttpHandler, NodePortEvent, NodePorts, NodePortsConfig,
     OutsideConfig, PodNet, PodNetConfig, RemoteTransport, SendOptions, ServiceTable, Undelivered,
     full,
 };
@@ -17,7 +18,6 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
@@ -27,7 +27,6 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
 
 const LONG: Duration = Duration::from_secs(120);
 
@@ -581,95 +580,4 @@ async fn who_may_not_talk_to_a_listener_sees_the_node_port_close() {
         assert_eq!(heard, b"");
     }
     ports.shutdown(LONG).await;
-}
-
-#[tokio::test]
-async fn programs_of_the_host_ask_for_names_by_datagram_and_connection() {
-    let cluster = cluster();
-    let spec = json!({"clusterIP": "None", "ports": ports()});
-    service(&cluster.one, spec, 80, &[(FAR, "n2")]);
-    let table = cluster.one.table();
-    for (name, other) in [
-        ("alias", "localhost"),
-        ("itself", "itself.shop.svc.cluster.local"),
-        ("there", "back.shop.svc.cluster.local"),
-        ("back", "there.shop.svc.cluster.local."),
-        ("into", "there.shop.svc.cluster.local"),
-    ] {
-        let alias = json!({"metadata": {"namespace": "shop", "name": name},
-            "spec": {"type": "ExternalName", "externalName": other}});
-        table.apply_service(&serde_json::from_value(alias).unwrap());
-    }
-    let dns = loop {
-        // Any port will do, if it is free for both.
-        if let Ok(dns) = Dns::open(at("127.0.0.1:0"), cluster.one.clone()).await {
-            break dns;
-        }
-    };
-    let to = dns.address().unwrap();
-    let stop = CancellationToken::new();
-    let served = tokio::spawn(dns.serve(stop.clone()));
-    let datagrams = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    datagrams.connect(to).await.unwrap();
-    let mut connection = TcpStream::connect(to).await.unwrap();
-    for (name, kind, expect) in [
-        ("web.shop.svc.cluster.local", TYPE::A, (RCODE::NoError, 1)),
-        (
-            "web.shop.svc.cluster.local",
-            TYPE::AAAA,
-            (RCODE::NoError, 0),
-        ),
-        (
-            "_a._tcp.web.shop.svc.cluster.local",
-            TYPE::SRV,
-            (RCODE::NoError, 1),
-        ),
-        ("2.64.128.10.in-addr.arpa", TYPE::PTR, (RCODE::NoError, 1)),
-        (
-            "nobody.shop.svc.cluster.local",
-            TYPE::A,
-            (RCODE::NameError, 0),
-        ),
-        // The CNAME record and its target.
-        ("alias.shop.svc.cluster.local", TYPE::A, (RCODE::NoError, 2)),
-        (
-            "alias.shop.svc.cluster.local",
-            TYPE::TXT,
-            (RCODE::NoError, 1),
-        ),
-        // CNAME loops: each record appears once.
-        (
-            "itself.shop.svc.cluster.local",
-            TYPE::A,
-            (RCODE::NoError, 1),
-        ),
-        ("there.shop.svc.cluster.local", TYPE::A, (RCODE::NoError, 2)),
-        ("into.shop.svc.cluster.local", TYPE::A, (RCODE::NoError, 3)),
-        ("example.com", TYPE::A, (RCODE::Refused, 0)),
-    ] {
-        let mut packet = Packet::new_query(1);
-        let asked = Name::new(name).unwrap();
-        let question = Question::new(asked, kind.into(), CLASS::IN.into(), false);
-        packet.questions.push(question);
-        let question = packet.build_bytes_vec().unwrap();
-        datagrams.send(&question).await.unwrap();
-        let mut answer = vec![0; 2000];
-        let length = tokio::time::timeout(LONG, datagrams.recv(&mut answer)).await;
-        answer.truncate(length.unwrap().unwrap());
-        let mut second = async || {
-            connection.write_u16(question.len() as u16).await?;
-            connection.write_all(&question).await?;
-            let mut answer = vec![0; usize::from(connection.read_u16().await?)];
-            connection.read_exact(&mut answer).await?;
-            Ok::<_, io::Error>(answer)
-        };
-        let second = tokio::time::timeout(LONG, second()).await.unwrap().unwrap();
-        for answer in [answer, second] {
-            let answer = Packet::parse(&answer).unwrap();
-            let got = (answer.rcode(), answer.answers.len());
-            assert_eq!(got, expect, "{name} {kind:?}");
-        }
-    }
-    stop.cancel();
-    served.await.unwrap();
 }

@@ -333,7 +333,7 @@ fn the_pod_network_imports_only_lower_layers() {
             &["broker"],
             &["delivery", "egress"],
             &["activator", "http_port", "identify", "traffic"],
-            &["outside", "server", "stream_client"],
+            &["name_server", "outside", "server", "stream_client"],
             &["table", "extensions"],
             &["standby", "remote", "event"],
             &["handler", "socket_table", "topology"],

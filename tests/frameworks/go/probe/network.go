@@ -104,7 +104,9 @@ func init() {
 	podChecks["names"] = func(say report) {
 		say(must(http.Get("http://my-app/checks")).Status)
 		say(errorOf(net.LookupHost("absent.default.svc.cluster.local")))
-		say(errorOf(net.DefaultResolver.LookupTXT(context.Background(), "my-app")).(*net.DNSError).Err)
+		say(must(net.LookupAddr(must(net.LookupHost("my-app"))[0])))
+		name, ports, err := net.DefaultResolver.LookupSRV(context.Background(), "https", "tcp", "kubernetes")
+		say(name, ports[0].Target, ports[0].Port, err)
 	}
 	podChecks["address"] = func(say report) { say(must(must(net.InterfaceByName("eth0")).Addrs())) }
 	podChecks["roots"] = func(say report) {

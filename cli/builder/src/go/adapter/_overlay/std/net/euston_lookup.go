@@ -1,4 +1,4 @@
-// The host resolves addresses. Go's own DNS client runs only where the program names a server.
+// The host resolves addresses. Go's own DNS client runs for other records, and where the program names a server.
 
 package net
 
@@ -10,7 +10,7 @@ import (
 	"syscall"
 )
 
-var errNoNameServer = errors.New("a pod resolves only addresses; for other records, set Resolver.Dial or mount /etc/resolv.conf")
+var errNoNameServer = errors.New("a volume hides /etc/resolv.conf, so only addresses can be resolved; set Resolver.Dial for other records")
 
 // A pod's further lookups of external names would fail.
 var hostLookups = make(chan struct{}, 16)

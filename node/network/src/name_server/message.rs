@@ -1,7 +1,7 @@
 //! Parses DNS queries and encodes responses.
 //!
 //! Every message gets a response or is ignored, as RFC 1035 and its successors specify. This module
-//! has no state and never blocks.
+//! has no state.
 
 use super::zone::{RecordData, SERVER};
 use crate::table::names::CLUSTER_DOMAIN;
@@ -10,7 +10,9 @@ use simple_dns::{
     CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, RCODE, ResourceRecord, Result, SimpleDnsError,
     TYPE,
 };
+use std::io;
 use std::net::IpAddr;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The size limit of a UDP response. Larger datagrams are fragmented, and then often lost.
 const DATAGRAM_BYTES_MAX: u16 = 1232;
@@ -27,6 +29,34 @@ const EXTRAS_MAX: u16 = 4;
 const TTL: u32 = 5;
 
 static AUTHORITY: RecordData = RecordData::Authority;
+
+/// What carries a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Transport {
+    Udp,
+    Tcp,
+}
+
+/// Reads a message from a TCP connection, where its length precedes it.
+pub(super) async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; stream.read_u16().await?.into()];
+    stream.read_exact(&mut bytes).await?;
+    Ok(bytes)
+}
+
+pub(super) async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
+    let framed = [&length.to_be_bytes(), bytes].concat();
+    stream.write_all(&framed).await
+}
+
+/// Whether `response` answers `query` with records, or says that there are none.
+pub(super) fn resolves(response: &[u8], query: &[u8]) -> bool {
+    response.first_chunk::<HEAD_BYTES>().is_some_and(|head| {
+        let codes = [RCODE::NoError as u8, RCODE::NameError as u8];
+        query.starts_with(&head[..2]) && head[2] & 0x80 != 0 && codes.contains(&(head[3] & 0x0f))
+    })
+}
 
 /// A received message.
 pub(super) enum Message<'a> {
