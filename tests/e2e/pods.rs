@@ -2,6 +2,7 @@
 
 use euston_tests::wait::until;
 use k8s_openapi::api::core::v1::{ConfigMap, Event, Pod};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::{Api, DeleteParams, ListParams, LogParams, Patch, PatchParams, PostParams};
 use kube::core::ObjectMeta;
 use serde_json::{Value, json};
@@ -141,6 +142,50 @@ async fn hooks_run_and_one_that_fails_says_so() {
         }
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_hook_with_a_host_is_a_request_of_its_pod() {
+    let cluster = Cluster::start(&[]);
+    cluster.push_guests(&["hello"]);
+    let client = cluster.client().await;
+    let pods: Api<Pod> = Api::namespaced(client.clone(), "default");
+    let spec = |port: u16, lifecycle: Value| {
+        json!({ "containers": [{
+            "name": "main", "image": "hello:v1", "ports": [{ "containerPort": port }], "lifecycle": lifecycle,
+        }] })
+    };
+    let closed = json!({
+        "metadata": { "name": "closed" },
+        "spec": { "podSelector": { "matchLabels": { "app": "closed" } }, "policyTypes": ["Egress"] },
+    });
+    let closed = serde_json::from_value(closed).unwrap();
+    let policies: Api<NetworkPolicy> = Api::namespaced(client.clone(), "default");
+    let options = PostParams::default();
+    policies.create(&options, &closed).await.unwrap();
+    // Only this pod has the port.
+    create(&pods, "receiver", spec(8080, json!({}))).await;
+    container(&pods, "receiver", |status| status["ready"] == true).await;
+    let receiver = pods.get("receiver").await.unwrap();
+    let ip = receiver.status.unwrap().pod_ip.unwrap();
+    let name = format!("{}.default.pod", ip.replace('.', "-"));
+    for (pod, host, scheme, port, outcome) in [
+        ("address", &*ip, "HTTP", 8080, "statuscode: 502"),
+        ("name", &name, "HTTPS", 8080, "statuscode: 502"),
+        ("own", "127.0.0.1", "HTTP", 80, "statuscode: 502"),
+        ("closed", &ip, "HTTP", 8080, "is not allowed"),
+    ] {
+        let get = json!({ "host": host, "scheme": scheme, "port": port, "path": "/status/502" });
+        create(
+            &pods,
+            pod,
+            spec(80, json!({ "preStop": { "httpGet": get } })),
+        )
+        .await;
+        container(&pods, pod, |status| status["ready"] == true).await;
+        pods.delete(pod, &DeleteParams::default()).await.unwrap();
+        says(&client, pod, &[outcome]).await;
+    }
 }
 
 #[tokio::test]

@@ -2,13 +2,15 @@
 
 use bytes::Bytes;
 use euston_network::internal::{Listener, listener_of};
-use euston_network::{Body, PodNet, Undelivered, empty};
+use euston_network::sockets::Stream;
+use euston_network::{Body, Caller, PodNet, SendOptions, Undelivered, empty};
 use euston_tls::internal::{HandshakeError, PodClient, PodConnection, Usage};
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 /// How much of a response is read, as in Kubernetes. A longer one still succeeds.
 const BODY_BYTES_MAX: usize = 10 << 10;
@@ -23,7 +25,7 @@ pub(super) struct Get<'a> {
     pub(super) headers: &'a [(String, String)],
 }
 
-/// Sends the request. Any status from 200 to 399 is success.
+/// Sends the request to the pod. Any status from 200 to 399 is success.
 ///
 /// # Errors
 /// The message for the event.
@@ -33,32 +35,73 @@ pub(super) async fn get(
     get: Get<'_>,
     timeout: Duration,
 ) -> Result<(), String> {
-    let path = get.path;
-    let authority = get.host.map_or_else(|| to.to_string(), str::to_owned);
-    let mut request = Request::get(format!("http://{to}{path}"))
-        .header("user-agent", "kube-probe/1.37")
-        .header("accept", "*/*")
-        .header("host", authority)
-        .extension(euston_sandbox::Probe)
-        .body(empty())
-        .map_err(|error| format!("cannot build the request: {error}"))?;
-    for (name, value) in get.headers {
-        let name: HeaderName = name
-            .parse()
-            .map_err(|_| format!("{name:?} is not a valid header name"))?;
-        let value = HeaderValue::from_str(value)
-            .map_err(|_| format!("the header {name} has an invalid value"))?;
-        request.headers_mut().insert(name, value);
+    let authority = to.to_string();
+    let mut request = get.request(&authority)?;
+    request.extensions_mut().insert(euston_sandbox::Probe);
+    let asking = ask(net, to, get.scheme, request);
+    get.judge(&authority, asking, timeout).await
+}
+
+/// As [`get`], but the pod sends the request to `host`, so its NetworkPolicies apply.
+pub(super) async fn get_from(
+    net: &Arc<PodNet>,
+    pod: &Caller,
+    (host, port): (&str, u16),
+    get: Get<'_>,
+    timeout: Duration,
+) -> Result<(), String> {
+    let authority = match host.parse() {
+        Ok(ip) => SocketAddr::new(ip, port).to_string(),
+        Err(_) => format!("{host}:{port}"),
+    };
+    let request = get.request(&authority)?;
+    let asking = async {
+        if get.scheme == "https"
+            && let Some(connection) = handshake(host, dial(net, pod, host, port).await?).await?
+        {
+            return ask_over(connection, request).await;
+        }
+        let answer = net.send(pod, request, SendOptions::default()).await;
+        finish(answer.map_err(|error| error.to_string())?).await
+    };
+    get.judge(&authority, asking, timeout).await
+}
+
+impl Get<'_> {
+    fn request(&self, authority: &str) -> Result<Request<Body>, String> {
+        let mut request = Request::get(format!("http://{authority}{}", self.path))
+            .header("user-agent", "kube-probe/1.37")
+            .header("accept", "*/*")
+            .header("host", self.host.unwrap_or(authority))
+            .body(empty())
+            .map_err(|error| format!("cannot build the request: {error}"))?;
+        for (name, value) in self.headers {
+            let name: HeaderName = name
+                .parse()
+                .map_err(|_| format!("{name:?} is not a valid header name"))?;
+            let value = HeaderValue::from_str(value)
+                .map_err(|_| format!("the header {name} has an invalid value"))?;
+            request.headers_mut().insert(name, value);
+        }
+        Ok(request)
     }
-    let url = format!("Get \"{}://{to}{path}\"", get.scheme);
-    match tokio::time::timeout(timeout, ask(net, to, get.scheme, request)).await {
-        Err(_) => Err(format!("{url}: no response within {timeout:?}")),
-        Ok(Err(why)) => Err(format!("{url}: {why}")),
-        Ok(Ok(status)) if (200..400).contains(&status.as_u16()) => Ok(()),
-        Ok(Ok(status)) => Err(format!(
-            "HTTP probe failed with statuscode: {}",
-            status.as_u16()
-        )),
+
+    async fn judge(
+        &self,
+        authority: &str,
+        asking: impl Future<Output = Result<StatusCode, String>>,
+        timeout: Duration,
+    ) -> Result<(), String> {
+        let url = format!("Get \"{}://{authority}{}\"", self.scheme, self.path);
+        match tokio::time::timeout(timeout, asking).await {
+            Err(_) => Err(format!("{url}: no response within {timeout:?}")),
+            Ok(Err(why)) => Err(format!("{url}: {why}")),
+            Ok(Ok(status)) if (200..400).contains(&status.as_u16()) => Ok(()),
+            Ok(Ok(status)) => Err(format!(
+                "HTTP probe failed with statuscode: {}",
+                status.as_u16()
+            )),
+        }
     }
 }
 
@@ -66,19 +109,14 @@ async fn ask(
     net: &Arc<PodNet>,
     to: SocketAddr,
     scheme: &str,
-    mut request: Request<Body>,
+    request: Request<Body>,
 ) -> Result<StatusCode, String> {
-    if scheme.eq_ignore_ascii_case("https")
-        && listener_of(net, to).await == Listener::Socket
-        && let Some(mut connection) = connect_tls(net, to).await?
-    {
-        let close = HeaderValue::from_static("close");
-        request
-            .headers_mut()
-            .insert(http::header::CONNECTION, close);
-        let answer = connection.send(request).await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        return finish(answer.map(|body| body.map_err(Into::into).boxed_unsync())).await;
+    if scheme.eq_ignore_ascii_case("https") && listener_of(net, to).await == Listener::Socket {
+        let (near, far) = tokio::io::duplex(BUFFER_BYTES);
+        tokio::spawn(net.clone().serve_port(to, far));
+        if let Some(connection) = handshake(&to.ip().to_string(), near).await? {
+            return ask_over(connection, request).await;
+        }
     }
     match net.deliver_local(to, request).await {
         Ok(answer) => finish(answer).await,
@@ -87,16 +125,42 @@ async fn ask(
     }
 }
 
+/// Connects to the first address of `host` that accepts.
+async fn dial(net: &Arc<PodNet>, pod: &Caller, host: &str, port: u16) -> Result<Stream, String> {
+    let found = net.lookup(pod, host).await;
+    let mut why = String::new();
+    for ip in found.map_err(|error| error.to_string())? {
+        match net.connect(pod, None, SocketAddr::new(ip, port)).await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => why = error.to_string(),
+        }
+    }
+    Err(why)
+}
+
 /// Accepts any certificate, as Kubernetes does. `None` if the socket does not serve TLS.
-async fn connect_tls(net: &Arc<PodNet>, to: SocketAddr) -> Result<Option<PodConnection>, String> {
-    let client = PodClient::trusting(&to.ip().to_string(), None);
-    let client = client.map_err(|error| error.to_string())?;
-    let (near, far) = tokio::io::duplex(BUFFER_BYTES);
-    tokio::spawn(net.clone().serve_port(to, far));
-    match client.connect(Box::new(near), Usage::Once).await {
+async fn handshake(
+    name: &str,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) -> Result<Option<PodConnection>, String> {
+    let client = PodClient::trusting(name, None).map_err(|error| error.to_string())?;
+    match client.connect(Box::new(stream), Usage::Once).await {
         Err(HandshakeError::NotTls) => Ok(None),
         other => other.map(Some).map_err(|error| error.to_string()),
     }
+}
+
+async fn ask_over(
+    mut connection: PodConnection,
+    mut request: Request<Body>,
+) -> Result<StatusCode, String> {
+    let close = HeaderValue::from_static("close");
+    request
+        .headers_mut()
+        .insert(http::header::CONNECTION, close);
+    let answer = connection.send(request).await;
+    let answer = answer.map_err(|error| error.to_string())?;
+    finish(answer.map(|body| body.map_err(Into::into).boxed_unsync())).await
 }
 
 /// Reads the response body, so that the guest can finish it.

@@ -8,7 +8,7 @@ pub(crate) mod listeners;
 use crate::pod::handlers::Hook;
 use crate::pod::probe::Check;
 use crate::streams::live::LiveContainer;
-use euston_network::PodNet;
+use euston_network::{Caller, PodNet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -130,11 +130,22 @@ async fn check(target: Target<'_>, check: &Check, timeout: Duration) -> Result<(
     }
 }
 
-/// Runs a hook, with a timeout.
+/// Whether a hook's `host` is the pod at `ip`. A pod with `hostNetwork` names itself by the loopback address.
+fn is_own(host: &str, ip: IpAddr) -> bool {
+    let is_own = |address: IpAddr| address == ip || address.is_loopback();
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(is_own)
+}
+
+/// Runs a hook of a pod in `namespace`, with a timeout.
 ///
 /// # Errors
 /// The message for the event. It omits a command's output, because hooks handle secrets.
-pub(crate) async fn run(target: Target<'_>, hook: &Hook, at_most: Duration) -> Result<(), String> {
+pub(crate) async fn run(
+    target: Target<'_>,
+    namespace: &str,
+    hook: &Hook,
+    at_most: Duration,
+) -> Result<(), String> {
     match hook {
         Hook::Sleep(time) => {
             tokio::time::sleep((*time).min(at_most)).await;
@@ -146,6 +157,33 @@ pub(crate) async fn run(target: Target<'_>, hook: &Hook, at_most: Duration) -> R
                 Ok((code, _)) => Err(format!("the command exited with code {code}")),
                 Err(error) => Err(error.why()),
             }
+        }
+        Hook::Check(Check::Http {
+            scheme,
+            port,
+            path,
+            host: Some(host),
+            headers,
+        }) if let Some(ip) = target.ip.filter(|ip| !is_own(host, *ip)) => {
+            let pod = Caller {
+                namespace: namespace.into(),
+                ip,
+                hosts: Arc::default(),
+            };
+            let get = http::Get {
+                scheme,
+                path,
+                host: None,
+                headers,
+            };
+            Box::pin(http::get_from(
+                target.net,
+                &pod,
+                (host, *port),
+                get,
+                at_most,
+            ))
+            .await
         }
         Hook::Check(request) => check(target, request, at_most)
             .await

@@ -228,6 +228,7 @@ impl Worker {
         // The container is shown as running when it is subscribed and the hook is done.
         self.publish();
         let (context, ip) = (self.context.clone(), self.observed.ip);
+        let namespace = self.pod.metadata.namespace.clone().unwrap_or_default();
         self.op(async move {
             container.application.subscribed().await;
             let target = Target {
@@ -236,7 +237,7 @@ impl Worker {
                 container: &container,
             };
             let outcome = match hook {
-                Some(hook) => hooks::run(target, &hook, POST_START_MAX).await,
+                Some(hook) => hooks::run(target, &namespace, &hook, POST_START_MAX).await,
                 None => Ok(()),
             };
             OperationResult::PostStartEnded {

@@ -92,7 +92,8 @@ impl Worker {
                     ip,
                     container: &container,
                 };
-                if let Err(why) = hooks::run(target, &hook, grace).await {
+                let namespace = about.namespace.as_deref().unwrap_or_default();
+                if let Err(why) = hooks::run(target, namespace, &hook, grace).await {
                     let message = format!("PreStopHook failed: {why}");
                     context
                         .events

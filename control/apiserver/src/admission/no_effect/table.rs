@@ -65,7 +65,7 @@ pub(super) const SECTIONS: &[Section] = &[
                     "spec.dnsPolicy: Default",
                     "spec.dnsPolicy: None",
                 ],
-                "the node resolves cluster names first, and others with its own resolver",
+                "it sets only /etc/resolv.conf; the node looks up addresses in the cluster first, and then with its own resolver",
             ),
             (
                 &[
@@ -128,11 +128,8 @@ pub(super) const SECTIONS: &[Section] = &[
                 "there is only one stop signal",
             ),
             (
-                &[
-                    "spec.containers[].*Probe.*.host",
-                    "spec.containers[].lifecycle.*.httpGet.host",
-                ],
-                "probes and hooks always go to the pod; httpGet only sends it as the Host header",
+                &["spec.containers[].*Probe.*.host"],
+                "probes always go to the pod; httpGet only sends it as the Host header",
             ),
             (
                 &[
