@@ -247,3 +247,24 @@ async fn a_container_finds_cas_time_zones_and_its_host_name_unless_it_has_its_ow
         }
     }
 }
+
+mod nightly {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_command_that_never_listens_on_its_port_becomes_ready_after_a_minute() {
+        let node = Node::start().await;
+        node.config_map(json!({"gate": ""})).await;
+        let container = json!({"args": ["serve", "/own/gate"], "volumeMounts": [{"name": "own", "mountPath": "/own"}]});
+        let pod = node.pod("quiet", 30_001, own_volume(), container).await;
+        let events = "/api/v1/namespaces/default/events?fieldSelector=reason%3DNotListening";
+        until_object(&node.api, events, |list| list["items"][0].is_object()).await;
+        let ready = "/containerStatuses/0/ready";
+        assert_eq!(node.status(&pod, ready).await, false);
+        tokio::time::sleep(Duration::from_secs(45)).await;
+        until_object(&node.api, &pod, |pod| {
+            pod["status"].pointer(ready) == Some(&json!(true))
+        })
+        .await;
+    }
+}

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 /// After this time an event names the declared ports, and any port suffices: Kubernetes does not require them to be accurate.
 const DECLARED_PORT_WAIT: Duration = Duration::from_secs(10);
+/// After this further time a container is ready without a listener, as in Kubernetes. A chart may declare a port for a worker too.
+const ANY_PORT_WAIT: Duration = Duration::from_secs(50);
 
 impl Worker {
     /// Called when a container has begun to run.
@@ -31,11 +33,13 @@ impl Worker {
             let declared = tokio::time::timeout(DECLARED_PORT_WAIT, application.listened(&ports));
             if declared.await.is_err() && is_required {
                 let message = format!(
-                    "Container {name} does not listen on its declared ports {ports:?}, and is not ready until it listens on a port"
+                    "Container {name} does not listen on its declared ports {ports:?}, so it becomes ready when it listens on another, or in {ANY_PORT_WAIT:?}"
                 );
                 events.event(&about, EventType::Warning, "NotListening", message);
             }
-            match application.listened(&[]).await {
+            let limit = if is_required { ANY_PORT_WAIT } else { Duration::MAX };
+            let any = tokio::time::timeout(limit, application.listened(&[])).await;
+            match any.unwrap_or(true) {
                 true => OperationResult::Listening { index, generation },
                 false => OperationResult::Nothing,
             }
