@@ -1,7 +1,7 @@
 //! Plans the replicas to create and delete, and the status. Does no I/O.
 //!
 //! Follows `pkg/controller/statefulset/stateful_set_control.go` of Kubernetes, with one difference:
-//! an outdated replica that is not ready is replaced immediately. A rollout of a template that
+//! an outdated replica that is not ready is replaced out of order. A rollout of a template that
 //! never becomes ready can therefore be fixed by another update, which Kubernetes does not allow.
 
 use std::collections::BTreeMap;
@@ -16,6 +16,9 @@ use k8s_openapi::api::core::v1::Pod;
 use super::identity;
 use crate::podcontrol::{is_crowded, room};
 use crate::pods::{self, Availability};
+
+/// How long an outdated replica that has stopped being ready keeps its place in the order of an update.
+const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
 /// The input of a plan.
 pub(super) struct View<'a> {
@@ -100,6 +103,25 @@ impl View<'_> {
         self.updated_from().is_some_and(|from| ordinal >= from)
             && identity::revision(pod) != Some(self.update)
     }
+
+    /// The time that is left for a replica of the current revision that became unready while all its containers kept running.
+    fn recovery(&self, pod: &Pod) -> Option<Duration> {
+        let ready = pods::condition(pod, "Ready").filter(|ready| ready.status != "True")?;
+        let since = ready.last_transition_time.as_ref()?.0;
+        let status = pod.status.as_ref()?;
+        // The cache omits these while no container has stopped.
+        let mut containers = status.container_statuses.iter().flatten();
+        let was_ready = status.start_time.as_ref()?.0 < since
+            && containers.all(|container| {
+                let running = container.state.as_ref().and_then(|s| s.running.as_ref());
+                let started = running.and_then(|running| running.started_at.as_ref());
+                started.is_some_and(|started| started.0 < since)
+            });
+        let left = RECOVERY_MAX.saturating_sub(crate::clock::waited(since, self.now));
+        let is_outdated =
+            identity::revision(pod) == Some(self.current) && self.current != self.update;
+        (was_ready && is_outdated && !left.is_zero()).then_some(left)
+    }
 }
 
 /// Whether the replica of that ordinal is made from the current revision, not from the new one.
@@ -148,7 +170,9 @@ pub(super) fn plan(view: &View<'_>) -> Plan {
             continue;
         }
         unavailable += 1;
-        let is_broken = *health == Health::Unready && view.is_outdated(ordinal, pod);
+        let is_broken = *health == Health::Unready
+            && view.is_outdated(ordinal, pod)
+            && view.recovery(pod).is_none();
         if *health == Health::Finished || is_broken {
             plan.delete.push((*pod).clone());
         }
@@ -200,7 +224,7 @@ fn scale_down(
     true
 }
 
-/// Computes the status, and the delay until a pod becomes available without a further event.
+/// Computes the status, and the delay until a pod becomes available or is given up without a further event.
 pub(super) fn status(
     view: &View<'_>,
     collisions: Option<i32>,
@@ -217,6 +241,7 @@ pub(super) fn status(
                 Availability::No => {}
             }
         }
+        next = next.into_iter().chain(view.recovery(pod)).min();
         if view.health(pod) != Health::Ending {
             current += i32::from(identity::revision(pod) == Some(view.current));
             updated += i32::from(identity::revision(pod) == Some(view.update));

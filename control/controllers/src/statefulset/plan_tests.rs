@@ -36,6 +36,12 @@ fn replicas(text: &str) -> Vec<Arc<Pod>> {
                     let ready = &mut status.conditions.as_mut().unwrap()[0];
                     ready.last_transition_time = Some(Time(at(95)));
                 }
+                "running" => status.start_time = Some(Time(at(-1))),
+                "starting" => status.start_time = Some(Time(at(95))),
+                "restarted" => {
+                    let container = json!([{"state": {"running": {"startedAt": Time(at(96))}}}]);
+                    status.container_statuses = serde_json::from_value(container).unwrap();
+                }
                 other => panic!("{other:?}"),
             }
         }
@@ -223,6 +229,23 @@ fn on_delete_updates_only_what_somebody_deletes() {
         ],
     );
     assert!(!with_view(&spec, "", |view| plan::is_held_back(view, 0)));
+}
+
+#[test]
+fn a_replica_that_was_ready_may_recover_before_it_is_updated_out_of_order() {
+    let recovering = "0:old 1:old,unready,running,fresh 2:old";
+    check(
+        &json!({}),
+        &[
+            (recovering, ""),
+            ("0:old 1:old,unready,running 2:old", "-1"),
+            ("0:old 1:old,unready,running,restarted,fresh 2:old", "-1"),
+            ("0:old 1:old,unready,starting,fresh 2:old", "-1"),
+            ("0:old 1:old 2:older,unready,running,fresh", "-2"),
+        ],
+    );
+    let (_, next) = with_view(&json!({}), recovering, |view| plan::status(view, None));
+    assert_eq!(next, Some(std::time::Duration::from_secs(55)));
 }
 
 #[test]
