@@ -3,6 +3,8 @@
 //! The API server cannot reach pod addresses, so the pod's node agent delivers the request. Names
 //! follow `k8s.io/apimachinery/pkg/util/net` (`SplitSchemeNamePort`).
 
+mod links;
+
 use std::time::Duration;
 
 use axum::body::Body;
@@ -161,6 +163,7 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
         pipe.check()?;
     }
     let unreached = format!("error trying to reach {singular} {asked:?}");
+    let prefix = prefix(parts, target);
     let root = match &destination.pod {
         Some((pod, port)) if id.https => {
             let root = format!("https://{}.{namespace}:{port}", id.name);
@@ -175,7 +178,7 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
                 }
                 Err(why) => return Err(unreachable(format!("{unreached}: {why}"))),
             };
-            return Ok(outward(pipe.pass(answer), prefix(parts, target)));
+            return Ok(links::prefixed(outward(pipe.pass(answer), prefix), prefix).await);
         }
         Some((pod, port)) => format!("/proxy/{namespace}/{pod}/{port}"),
         None => String::new(),
@@ -189,7 +192,7 @@ pub async fn proxy(registry: &Registry, call: Call<'_>, pipe: Pipe) -> Result<Re
     if answer.headers().contains_key(euston_streams::UNDELIVERED) {
         return Err(agent.refusal(answer, &unreached).await);
     }
-    Ok(outward(pipe.pass(answer), prefix(parts, target)))
+    Ok(links::prefixed(outward(pipe.pass(answer), prefix), prefix).await)
 }
 
 /// Sends a request without verifying the certificate, as Kubernetes does. `None` if the port does not serve TLS.
@@ -316,8 +319,7 @@ fn outward(mut answer: Response, prefix: &str) -> Response {
     remove_starting_with(headers, CORS);
     // Add the proxy prefix to a redirect on the same host.
     if let Some(location) = headers.get(LOCATION).and_then(|value| value.to_str().ok())
-        && location.starts_with('/')
-        && !location.starts_with("//")
+        && links::needs_prefix(location.as_bytes(), prefix)
         && let Ok(location) = HeaderValue::from_str(&format!("{prefix}{location}"))
     {
         headers.insert(LOCATION, location);
