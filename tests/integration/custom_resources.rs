@@ -516,6 +516,11 @@ async fn discovery_and_openapi_tell_of_custom_kinds_and_forget_them() {
     let v2 = get(client, "/openapi/v2").await.body;
     let in_v2 = &v2["definitions"]["com.example.stable.v1.Shirt"];
     assert_eq!(in_v2["properties"]["spec"]["type"], "object");
+    for schema in [schema, in_v2] {
+        let metadata = schema["properties"]["metadata"].to_string();
+        let is_whole = metadata.contains("object's metadata") && metadata.contains("v1.ObjectMeta");
+        assert!(is_whole, "{metadata}");
+    }
 
     let group = get(client, "/apis/stable.example.com").await.body;
     assert_eq!(group["preferredVersion"]["version"], "v1", "{group}");

@@ -165,7 +165,8 @@ fn documentation(props: &JSONSchemaProps) -> Documentation {
     Arc::new(move |generator| {
         let mut schema: Map<String, Value> = serde_json::from_str(&text).unwrap_or_default();
         let own = schema.remove("properties");
-        let meta = generator.subschema_for::<ObjectMeta>().to_value();
+        let mut meta = generator.subschema_for::<ObjectMeta>();
+        meta.insert("description".into(), METADATA.into());
         let word = |description: &str| json!({ "type": "string", "description": description });
         let mut properties = Map::new();
         properties.insert("apiVersion".into(), word(API_VERSION));
@@ -173,11 +174,12 @@ fn documentation(props: &JSONSchemaProps) -> Documentation {
         if let Some(Value::Object(own)) = own {
             properties.extend(own);
         }
-        properties.insert("metadata".into(), meta);
+        properties.insert("metadata".into(), meta.to_value());
         schema.insert("properties".into(), properties.into());
         schema.into()
     })
 }
 
+const METADATA: &str = "Standard object's metadata. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#metadata";
 const API_VERSION: &str = "APIVersion defines the versioned schema of this representation of an object. Servers should convert recognized schemas to the latest internal value, and may reject unrecognized values. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources";
 const KIND: &str = "Kind is a string value representing the REST resource this object represents. Servers may infer this from the endpoint the client submits requests to. Cannot be updated. In CamelCase. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds";

@@ -181,9 +181,7 @@ impl LogWriter {
             let mut inner = self.log.inner.lock();
             for stream in [Stream::Stdout, Stream::Stderr] {
                 let open = std::mem::take(&mut inner.open_lines[stream as usize]);
-                if !open.is_empty() {
-                    push_pieces(&mut inner, at, stream, &open, true);
-                }
+                push_pieces(&mut inner, at, stream, &open, false);
             }
             inner.closed = true;
             self.enqueue(inner);
@@ -352,7 +350,7 @@ mod tests {
                 &[(Stdout, "a"), (Stderr, "b\n"), (Stdout, "c\n")],
                 &["stderr F b", "stdout F ac"],
             ),
-            (&[(Stdout, "no end")], &["stdout F no end"]),
+            (&[(Stdout, "no end")], &["stdout P no end"]),
             (&[(Stdout, "\n\n")], &["stdout F ", "stdout F "]),
         ] {
             assert_eq!(logged(writes).await, expect, "{writes:?}");

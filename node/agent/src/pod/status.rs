@@ -162,9 +162,7 @@ pub(crate) fn waits_for(
     Some(match (&view.stage, desired.role) {
         (Stage::Held(hold), _) => hold.reason(now.mono),
         (Stage::Waiting, Role::Main) if !initialized(desire, observed) => "PodInitializing",
-        (Stage::Waiting, Role::Init | Role::Sidecar) if observed.setup == Setup::Done => {
-            "PodInitializing"
-        }
+        (Stage::Waiting | Stage::Starting, Role::Init | Role::Sidecar) => "PodInitializing",
         (Stage::Waiting | Stage::Starting, _) => "ContainerCreating",
         _ => return None,
     })

@@ -38,6 +38,7 @@ use crate::layout::{VOLUMES, volume_dir};
 use crate::volumes::tokens::Tokens;
 use bytes::Bytes;
 use claims::Claimed;
+use euston_platform::modes;
 use files::{DATA, File, Files};
 use k8s_openapi::api::core::v1 as core;
 use std::collections::HashSet;
@@ -54,6 +55,7 @@ pub(crate) use standby::{StandbyDir, again};
 pub(crate) const KEPT_LOG_BYTES_MAX: u64 = 1 << 20;
 /// The default file mode.
 const MODE_DEFAULT: i32 = 0o644;
+const EMPTY_DIR_MODE: u32 = 0o777;
 
 /// The objects that volumes are made from.
 pub(crate) fn needs<'a>(
@@ -307,11 +309,22 @@ pub(crate) fn file(pod_dir: &Path, volume: &str, path: &str) -> PathBuf {
 pub(crate) fn write(pod_dir: &Path, volume: &str, content: &Content) -> io::Result<()> {
     let dir = volume_dir(pod_dir, volume);
     match content {
-        Content::Empty => fs::create_dir_all(&dir),
-        Content::Memory => match memory::place(pod_dir, volume)? {
-            Some(place) => link(&dir, &place),
-            None => fs::create_dir_all(&dir),
-        },
+        Content::Empty | Content::Memory => {
+            let is_new = !dir.exists();
+            let place = match content {
+                Content::Memory => memory::place(pod_dir, volume)?,
+                _ => None,
+            };
+            match place {
+                Some(place) => link(&dir, &place)?,
+                None => fs::create_dir_all(&dir)?,
+            }
+            if is_new {
+                // Modes restrict no guest, so a file system without them is usable too.
+                let _ = modes::set(&fs::File::open(&dir)?, EMPTY_DIR_MODE);
+            }
+            Ok(())
+        }
         Content::Files(files) => files::write(&dir, files),
         Content::Elsewhere(path) => link(&dir, path),
     }
@@ -394,6 +407,22 @@ mod tests {
             Some(Arc::new(data)),
         )]
         .into()
+    }
+
+    #[test]
+    fn an_empty_dir_is_open_to_all_until_a_guest_changes_that() {
+        use std::os::unix::fs::MetadataExt;
+        let pod = tempfile::tempdir().unwrap();
+        let written = || {
+            write(pod.path(), "v", &Content::Empty).unwrap();
+            let dir = fs::File::open(volume_dir(pod.path(), "v")).unwrap();
+            let real = dir.metadata().unwrap().mode();
+            (modes::visible(&dir, real) & 0o777, dir)
+        };
+        let (mode, dir) = written();
+        assert_eq!(mode, 0o777);
+        modes::set(&dir, 0o700).unwrap();
+        assert_eq!(written().0, 0o700);
     }
 
     fn tokens() -> Tokens {

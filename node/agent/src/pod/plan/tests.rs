@@ -271,6 +271,7 @@ fn init_containers_run_one_after_the_other() {
         "containers": [{"name": "a"}, {"name": "b", "ports": [{"containerPort": 81}]}]
     }));
     assert_eq!(story.set_up(), "start 0#0");
+    assert_eq!(story.shown().matches("PodInitializing").count(), 4);
     assert_eq!(story.started(0), "");
     assert_eq!(
         story.shown(),
