@@ -91,6 +91,12 @@ pub(crate) fn install(project: &Path, adapter: Adapter) -> anyhow::Result<()> {
 
 /// The settings that an adapter gets. `variables` are the names that the deployment sets.
 pub(crate) fn environment(file: &Settings, variables: &[String]) -> Environment {
+    let packages = serde_json::json!({
+        "install": if file.packages.installs_project { "project" } else { "dependencies" },
+        "omit": file.packages.omit,
+        "override": file.packages.overrides,
+        "scripts": file.packages.scripts,
+    });
     [
         ("EUSTON_VARIABLES", Some(variables.join(","))),
         (
@@ -102,6 +108,7 @@ pub(crate) fn environment(file: &Settings, variables: &[String]) -> Environment 
             "EUSTON_COMMANDS",
             Some(serde_json::json!(file.command_lines()).to_string()),
         ),
+        ("EUSTON_PACKAGES", Some(packages.to_string())),
         (
             "EUSTON_BUILD_FLAGS",
             (!file.build_flags.is_empty()).then(|| serde_json::json!(file.build_flags).to_string()),
@@ -163,7 +170,8 @@ mod tests {
         ] {
             let text = format!("build = {{ adapter = 'python', entry = 'a' }}\n{keys}");
             let all = environment(&Settings::parse(&text).unwrap(), &["A".into(), "B".into()]);
-            let values = all.iter().map(|(_, value)| value.as_deref().unwrap_or("-"));
+            let others = all.iter().filter(|(name, _)| *name != "EUSTON_PACKAGES");
+            let values = others.map(|(_, value)| value.as_deref().unwrap_or("-"));
             assert_eq!(Vec::from_iter(values).join(" "), expected);
         }
     }

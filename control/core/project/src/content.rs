@@ -3,7 +3,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use crate::reader::{Invalid, Reader};
-use crate::values;
+use crate::values::{self, SecretReference};
 
 /// A library that the binary carries, which builds a project of one language.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +87,28 @@ pub(crate) fn program(path: &str, entry: &str) -> Result<(String, String), Strin
     }
 }
 
+/// A path below the project's directory.
+pub(crate) fn kept(text: &str) -> Result<String, String> {
+    let inner = shortest(text).filter(|path| !path.is_empty() && !text.starts_with('/'));
+    let inner = inner.filter(|path| !path.contains(['*', '?']));
+    inner.ok_or_else(|| "expected a file or directory of the project, not a pattern".to_owned())
+}
+
+/// `reference` is `SECRET/KEY`, or `SECRET` if the key is the file's name.
+pub(crate) fn secret_file(path: &str, reference: &str) -> Result<SecretReference, String> {
+    let inner = shortest(path).filter(|inner| path.starts_with('/') && !inner.is_empty());
+    let inner = inner.ok_or("expected \"/PATH\" = \"SECRET/KEY\"")?;
+    let name = inner.rsplit('/').next().unwrap_or_default();
+    let reference = match reference.contains('/') {
+        true => reference.to_owned(),
+        false => format!("{reference}/{name}"),
+    };
+    Ok(SecretReference {
+        name: file(path, ".")?.0,
+        ..values::secret("FILE", &reference)?
+    })
+}
+
 pub(crate) fn flag(text: &str) -> Result<String, String> {
     match text.starts_with('-') {
         true => Ok(text.to_owned()),
@@ -122,6 +144,17 @@ mod tests {
             ("files.'/a/../b' = 'b'", "expected \"/PATH\""),
             ("files.'/.euston/static' = 'b'", "reserved"),
             ("files = {'/a' = 'b', '/a/' = 'c'}", "/a is named twice"),
+            ("build.keep = ['a']", "requires `ignore-file = true`"),
+            ("build.keep = ['*.mo']", "not a pattern"),
+            ("build.keep = ['../a']", "of the project"),
+            ("secret-files.a = 'b'", "\"SECRET/KEY\""),
+            ("secret-files.'/a b' = 'c'", "SECRET or SECRET/KEY"),
+            ("secret-files = {'/a' = 'b', '/a/b' = 'b'}", "/a is a file"),
+            ("secret-files = {'/a' = 'b', '//a' = 'b'}", "/a is a file"),
+            (
+                "secret-files.'/a' = 'b'\nvolumes.'/a' = 'c'",
+                "/a is a file",
+            ),
             ("[static]", "requires `directory`"),
             ("static.fallback = 'a'", "requires `directory`"),
             ("static.directry = 'a'", "did you mean `directory`?"),

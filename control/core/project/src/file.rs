@@ -162,6 +162,9 @@ pub(crate) mod tests {
             "entry",
             "build_flags",
             "programs",
+            "omit",
+            "overrides",
+            "scripts",
             "mode",
         ];
         assert_eq!(unset, expected);

@@ -178,7 +178,7 @@ mod tests {
         ) {
             let mut lines = Vec::from_iter(example().lines().map(str::to_owned));
             // Users choose the keys of these tables.
-            let free = ["[env]", "[variables]", "[secrets]", "[volumes]", "[files]"];
+            let free = ["[env]", "[variables]", "[secrets]", "[secret-files]", "[volumes]", "[files]"];
             let mut is_free = false;
             let keys = Vec::from_iter(lines.iter().enumerate().filter_map(|(at, line)| {
                 if line.starts_with('[') {

@@ -1,6 +1,6 @@
 //! The format of `euston.toml`; see docs/reference/euston-toml.md. No I/O.
 //!
-//! - `settings`, `file`, `content`, `image`, `sandbox`, `commands` and `events` list the keys, and `reader` reads them with their line numbers.
+//! - `settings`, `file`, `content`, `image`, `packages`, `sandbox`, `commands` and `events` list the keys, and `reader` reads them with their line numbers.
 //! - `edition` has the defaults that depend on the edition.
 //! - [`values`] parses the values that keys share with the flags of `euston deploy`.
 //! - `env_file` parses the files of `env-files`.
@@ -23,6 +23,7 @@ mod gateway;
 mod image;
 #[doc(hidden)]
 pub mod migrations;
+mod packages;
 mod protocol;
 mod reader;
 mod sandbox;
@@ -55,6 +56,8 @@ pub use events::{Events, Schedule, Subscription};
 pub use file::File;
 pub use gateway::Gateway;
 pub use image::ImageConfig;
+#[doc(hidden)]
+pub use packages::Packages;
 pub use protocol::Protocol;
 pub use reader::Invalid;
 pub use sandbox::{Mode, Sandbox};

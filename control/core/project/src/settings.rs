@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::commands::{ReleaseCommand, Worker};
@@ -12,9 +12,11 @@ use crate::events::Events;
 use crate::file::File;
 use crate::gateway::Gateway;
 use crate::image::ImageConfig;
+use crate::packages::Packages;
 use crate::protocol::Protocol;
 use crate::reader::{self, Invalid, Reader};
 use crate::sandbox::{self, Mode, Sandbox};
+use crate::values::SecretReference;
 use crate::{sqlite_files, values};
 
 /// The annotations that the keys of subscriptions or schedules set, by the name of each.
@@ -42,6 +44,13 @@ pub struct Settings {
     pub programs: Vec<(String, String)>,
     /// Absolute paths in the image, and their files or directories.
     pub files: Vec<(String, PathBuf)>,
+    /// Whether `.dockerignore`, or else `.gitignore`, decides which files the image gets.
+    pub follows_ignore_file: bool,
+    /// Files and directories to which that file does not apply.
+    pub kept: Vec<String>,
+    pub packages: Packages,
+    /// Each has the absolute path of its file as the name.
+    pub secret_files: Vec<SecretReference>,
     pub image: ImageConfig,
     pub protocol: Option<Protocol>,
     pub worker: bool,
@@ -98,6 +107,10 @@ impl Settings {
             build_flags: keys.list("build.flags", content::flag)?,
             programs: keys.entries("build.programs", content::program)?,
             files: keys.entries("files", content::file)?,
+            follows_ignore_file: keys.boolean("build.ignore-file")?,
+            kept: keys.list("build.keep", content::kept)?,
+            packages: Packages::read(&mut keys)?,
+            secret_files: keys.entries("secret-files", content::secret_file)?,
             image: ImageConfig::read(&mut keys)?,
             protocol: keys.string("protocol", str::parse)?,
             worker: keys.boolean("worker")?,
@@ -117,6 +130,7 @@ impl Settings {
         keys.reject_unknown()?;
         settings.base.check_combinations(&mut keys)?;
         settings.image.check_combinations(&mut keys)?;
+        settings.packages.check_combinations(&mut keys, adapter)?;
         settings.gateway.check_combinations(&mut keys)?;
         keys.require(
             "stores.migrations",
@@ -168,6 +182,17 @@ impl Settings {
                 self.adapter == Some(Adapter::Go),
                 "requires the adapter `go`",
             )?;
+        }
+        let why = "requires `ignore-file = true`";
+        keys.require("build.keep", self.follows_ignore_file, why)?;
+        let mut mounts = Vec::from_iter(self.volumes.iter().map(|(_, path)| path));
+        for SecretReference { name, .. } in &self.secret_files {
+            let is_parent = |other: &&String| Path::new(other).starts_with(name);
+            let why = format!("{name} is a file, so it cannot be or contain another mount");
+            let others = self.secret_files.iter().map(|one| &one.name);
+            let mut others = others.filter(|other| *other != name).chain(mounts.clone());
+            keys.require("secret-files", !others.any(|one| is_parent(&one)), &why)?;
+            mounts.push(name);
         }
         let mut paths = BTreeSet::new();
         if let Some((path, _)) = self
