@@ -45,7 +45,13 @@ for name in $names; do
         # The servers below need the shared data of Intl.
         [ "$name" != node ] || echo 'new Intl.Locale("en");'
     } | sed 's/^import .* from/import/' >"$work/project/empty.js"
-    (cd "$work/project" && EUSTON_MODE=$mode node "$cli/builder/src/typescript/adapter/build.mjs" empty.js)
+    (
+        cd "$work/project"
+        node "$cli/builder/src/typescript/adapter/build.mjs" --prepare empty.js
+        mkdir -p .euston
+        echo '{"files": ["empty.js"]}' >.euston/files.json
+        EUSTON_MODE=$mode node "$cli/builder/src/typescript/adapter/build.mjs" empty.js
+    )
     echo "$inputs" >"$stamp"
 done
 

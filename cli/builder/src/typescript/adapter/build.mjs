@@ -1,29 +1,39 @@
-// Builds a TypeScript or JavaScript project into .euston/build/. Run in the project's directory: node build.mjs ENTRY
+// Builds a TypeScript or JavaScript project. Run both steps in the project's directory:
+//
+//   node build.mjs --prepare ENTRY   installs the packages. No other step writes outside .euston/
+//   node build.mjs ENTRY             builds the files that .euston/files.json lists into .euston/build/
 
 import { existsSync, realpathSync, statSync } from "node:fs";
-import { join } from "node:path";
+import { join, relative } from "node:path";
 import { pathToFileURL } from "node:url";
 import { buildHandler } from "./build/handler/index.mjs";
-import { installPackages, installToolchain } from "./build/install.mjs";
+import { installPackages, installToolchain, readManifest } from "./build/install.mjs";
+import { Listing } from "./build/listing.mjs";
 import { buildProcess } from "./build/process/index.mjs";
 import { BuildError, say } from "./build/report.mjs";
+import { packageSettings } from "./build/settings.mjs";
 
 /** @param {string | undefined} entry */
 async function build(entry) {
-  const [major, minor] = process.versions.node.split(".").map(Number);
-  if (major < 20 || (major === 20 && minor < 19)) throw new BuildError(`the build needs Node.js 20.19 or later, but this is ${process.version}`);
   if (!entry || !existsSync(entry) || !statSync(entry).isFile()) throw new BuildError(`the entry file ${entry} does not exist; set \`entry\` under [build] in euston.toml`);
   const mode = process.env.EUSTON_MODE || "handler";
   if (mode !== "handler" && mode !== "process") throw new BuildError(`EUSTON_MODE is ${mode}, but must be handler or process`);
+  // The bundler would report an invalid manifest less clearly.
+  readManifest();
+  const listing = Listing.read(packageSettings().followsProject);
+  const refusal = listing.whyRefused(relative(".", realpathSync(entry)));
+  if (refusal) throw new BuildError(`the image cannot have the entry file ${entry}: ${refusal}`);
   const toolchain = realpathSync(installToolchain());
-  installPackages();
   const { default: load } = await import(pathToFileURL(join(toolchain, "import.mjs")).href);
   const variables = (process.env.EUSTON_VARIABLES ?? "").split(",").filter(Boolean).sort();
-  await (mode === "process" ? buildProcess : buildHandler)(entry, toolchain, load, variables);
+  await (mode === "process" ? buildProcess : buildHandler)(entry, listing, toolchain, load, variables);
 }
 
 try {
-  await build(process.argv[2]);
+  const [major, minor] = process.versions.node.split(".").map(Number);
+  if (major < 20 || (major === 20 && minor < 19)) throw new BuildError(`the build needs Node.js 20.19 or later, but this is ${process.version}`);
+  if (process.argv[2] === "--prepare") installPackages();
+  else await build(process.argv[2]);
 } catch (error) {
   say(`error: ${error instanceof BuildError ? "" : "the build failed: "}${error instanceof Error ? error.message : error}`);
   process.exitCode = 1;

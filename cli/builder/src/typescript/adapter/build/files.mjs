@@ -1,7 +1,7 @@
 // Copies files of the project and its packages into the image, for applications that read views or assets.
 
-import { closeSync, copyFileSync, existsSync, mkdirSync, openSync, readdirSync, readSync, statSync, utimesSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { closeSync, copyFileSync, existsSync, mkdirSync, openSync, readdirSync, readSync, realpathSync, statSync, utimesSync } from "node:fs";
+import { dirname, join, relative } from "node:path";
 import { warn } from "./report.mjs";
 import { imagePath } from "./sources.mjs";
 
@@ -21,21 +21,14 @@ function isPrivate(path) {
   return /^SQLite format 3|-----BEGIN [A-Z ]*PRIVATE KEY/.test(start.toString("latin1"));
 }
 
-/** The files that the image gets, without links. @param {string} directory @param {string[]} [directories] Collects them. @returns {string[]} */
-export function projectFiles(directory = ".", directories = []) {
-  directories.push(directory);
+/** The files of an installed package that the image may get, without links. @param {string} directory @returns {string[]} */
+export function packageFiles(directory) {
   return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
     const path = join(directory, entry.name);
     if (LEFT_OUT.test(entry.name)) return [];
-    if (entry.isDirectory()) return existsSync(join(path, "pyvenv.cfg")) ? [] : projectFiles(path, directories);
+    if (entry.isDirectory()) return existsSync(join(path, "pyvenv.cfg")) ? [] : packageFiles(path);
     return entry.isFile() && !FILES_LEFT_OUT.test(entry.name) && !isPrivate(path) ? [path] : [];
   });
-}
-
-/** The build output around an entry in a hidden directory, such as .output or .next/standalone. @param {string} entry */
-export function generatedFiles(entry) {
-  const root = /^\.next\/standalone(?=\/)|^\.[^./][^/]*(?=\/)/.exec(entry)?.[0];
-  return root ? [root, join(root, ".next")].filter(existsSync).flatMap((directory) => projectFiles(directory)) : [];
 }
 
 /** Returns the file's size. @param {string} path @param {string} target */
@@ -54,9 +47,11 @@ export function copyProject(files, directories = []) {
   if (bytes > BYTES_ADVISED) warn(`the project's files have ${bytes >> 20} MiB, which each container copies; move those that it does not read out of the project`);
 }
 
-/** @param {Iterable<string>} packages The directories of those whose files the image needs. */
-export function copyPackages(packages) {
-  for (const path of [...packages].flatMap((directory) => projectFiles(directory))) {
-    if (!/\.(map|md|node|ts)$|\/tests?\//.test(path)) copy(path, join(OUTPUT, "shared", imagePath(path, false)));
+/** @param {Iterable<string>} packages The directories of those whose files the image needs. @param {import("./listing.mjs").Listing} listing */
+export function copyPackages(packages, listing) {
+  for (const path of [...packages].flatMap(packageFiles)) {
+    // A package of the workspace is a link into the project.
+    if (/\.(map|md|node|ts)$|\/tests?\//.test(path) || listing.whyRefused(relative(".", realpathSync(path)))) continue;
+    copy(path, join(OUTPUT, "shared", imagePath(path, false)));
   }
 }

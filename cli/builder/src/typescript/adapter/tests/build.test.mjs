@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
 import { test } from "node:test";
@@ -10,10 +10,10 @@ import { runInNewContext } from "node:vm";
 import { parseSync } from "oxc-parser";
 import rewritePattern from "regexpu-core";
 import { packageLoaders } from "../build/handler/bundle.mjs";
-import { ignoredFiles } from "../build/dockerignore.mjs";
-import { projectFiles } from "../build/files.mjs";
+import { packageFiles } from "../build/files.mjs";
 import { ADAPTER } from "../build/install.mjs";
 import { rewrite } from "../build/handler/rewrite.mjs";
+import { LISTING, Listing } from "../build/listing.mjs";
 import { sectionsOf } from "../build/nest.mjs";
 import { Graph } from "../build/process/graph.mjs";
 import { plan } from "../build/process/plan.mjs";
@@ -21,7 +21,8 @@ import { plan } from "../build/process/plan.mjs";
 function project(context, files) {
   const directory = mkdtempSync(join(tmpdir(), "euston-typescript-"));
   context.after(() => rmSync(directory, { recursive: true }));
-  for (const [path, text] of Object.entries(files)) {
+  for (const [path, text] of Object.entries({ [LISTING]: JSON.stringify({ files: Object.keys(files).filter((name) => !name.includes("node_modules/")) }), ...files })) {
+    if (text === undefined) continue;
     mkdirSync(dirname(join(directory, path)), { recursive: true });
     writeFileSync(join(directory, path), text);
   }
@@ -40,7 +41,8 @@ for (const [files, expected, mode = "handler"] of [
   [{ "app.ts": 'import "./b";', "b.js": "\nlet a, a;" }, /^error: b.js:2: /, "process"],
   [{ "app.ts": 'type A = 1;\nimport "missing";' }, /^error: app.ts:2: Cannot find module 'missing'/, "process"],
   [{ "app.ts": 'import { a } from "./b.js"; a();', "b.ts": "export const b = 1;" }, /^error: app.ts:1: .\/b.js has no export named a/, "process"],
-  [{ "app.ts": "", ".dockerignore": "a\n[z-a]" }, /^error: .dockerignore:2: "\[z-a\]" is not a valid pattern/, "process"],
+  [{ "app.ts": "", [LISTING]: undefined }, /^error: .euston\/files.json does not exist/],
+  [{ "app.ts": "", [LISTING]: "{}" }, /^error: .euston\/files.json is not valid/],
 ]) {
   test(`the build fails with ${expected}`, (context) => {
     const { status, stderr } = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.ts"], { cwd: project(context, files), env: { ...process.env, EUSTON_MODE: mode }, encoding: "utf8", timeout: 120_000 });
@@ -49,13 +51,13 @@ for (const [files, expected, mode = "handler"] of [
   });
 }
 
-test("the image gets no secrets, databases, packages or links", (context) => {
+test("the image gets no secrets, databases, packages or links from a package", (context) => {
   const kept = [".well-known/a", "my-journal/env.js", "public/clock.json", "views/a.ejs"];
   const left = [".env", "prod.env", "env.json", "public/.git/HEAD", "node_modules/a/b.js", "package-lock.json", "app.db-wal", "venv/pyvenv.cfg"];
   const files = Object.fromEntries([...kept, ...left].map((path) => [path, "text"]));
   const directory = project(context, { ...files, data: "SQLite format 3\0", "tls.pem": "-----BEGIN EC PRIVATE KEY-----" });
   symlinkSync(".env", join(directory, "link"));
-  assert.deepEqual(projectFiles(directory).map((path) => relative(directory, path)).sort(), kept);
+  assert.deepEqual(packageFiles(directory).map((path) => relative(directory, path)).sort(), kept);
 });
 
 test("a rewritten file keeps its lines and its meaning", () => {
@@ -104,17 +106,18 @@ test("a process's snapshot leaves out the packages that depend on their containe
   assert.deepEqual(built[0].engineImports, built[1].engineImports);
   const again = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.js"], { cwd, env: { ...env, EUSTON_VARIABLES: "KEY,UNREAD" }, encoding: "utf8", timeout: 600_000 });
   assert.equal(again.stderr, "", "a variable that no package reads needs no new snapshot");
-  for (const name of [".dockerignore", "local.js"]) writeFileSync(join(cwd, name), "local.js");
+  writeFileSync(join(cwd, "local.js"), "");
+  writeFileSync(join(cwd, LISTING), JSON.stringify({ files: ["app.js", "local.js"], optional: ["local.js"] }));
   const ignoring = spawnSync(process.execPath, [join(ADAPTER, "build.mjs"), "app.js"], { cwd, env, encoding: "utf8", timeout: 600_000 });
   assert.deepEqual([ignoring.stderr, readdirSync(join(cwd, ".euston/build/files/app"))], [".dockerignore excludes local.js\n", ["app.js"]]);
 });
 
 /** The plan for app.js, and what the build has printed. */
-async function planOf(context, files, ignored = []) {
+async function planOf(context, files, lists = {}, isEnforced = false) {
   const [home, write] = [process.cwd(), context.mock.method(process.stderr, "write", () => true)];
   process.chdir(project(context, files));
-  const graph = new Graph((name) => import(name), "", projectFiles(), new Set(ignored));
-  const planned = await plan(graph, "app.js", projectFiles(), []).finally(() => graph.close(true)).finally(() => process.chdir(home));
+  const graph = new Graph((name) => import(name), "", new Listing({ ...JSON.parse(readFileSync(LISTING, "utf8")), ...lists }, isEnforced));
+  const planned = await plan(graph, "app.js", []).finally(() => graph.close(true)).finally(() => process.chdir(home));
   return { ...planned, said: write.mock.calls.map((call) => call.arguments[0]).join("") };
 }
 
@@ -136,21 +139,36 @@ test("a process may import WebSockets, and a package's native dependency may fal
   assert.match(said, /^warning: app.js:1: the WebSocket connections of ws fail.*\n.*them: native code \(fast\)\n$/);
 });
 
-test(".dockerignore excludes scripts and JSON, except the output of builds", () => {
-  const files = ["lib/app.js", "lib/local.js", "local.js", "config/local.json", "config/a.yaml", "public/a.js", "web/dist/a.js", "package.json"];
-  for (const [rules, ...expected] of [
-    ["\uFEFF/local.js\r\n# config", "local.js"],
-    ["**/local.*\n! ./lib", "local.js", "config/local.json"],
-    ["c[a-z]nfi?/\n*.json\npublic\n**/dist\nloca", "config/local.json"],
-    ["lib\nlocal.js", "local.js"],
-    ["*\n!lib", "local.js", "config/local.json"],
-  ]) assert.deepEqual([...ignoredFiles(rules, files, "lib/app.js")], expected, rules);
-});
-
-test("an ignored file stays only if its importer cannot load without it", async (context) => {
+test("an optional file stays only if its importer cannot load without it", async (context) => {
   const ignored = { "made.js": 'import("./part.js")', "part.js": "", "local.js": "", "debug.js": "", "unused.js": "" };
   const app = 'require("./made"); try { require("./local") } catch {} if (a) require("./debug")';
-  const planned = await planOf(context, { "app.js": app, ...ignored }, Object.keys(ignored));
+  const planned = await planOf(context, { "app.js": app, ...ignored }, { optional: Object.keys(ignored) });
   assert.deepEqual(planned.project, ["app.js", "made.js", "part.js"]);
   assert.match(planned.said, /app.js:1: Cannot find module '.\/local': .dockerignore excludes it/);
+});
+
+const SECRETS = { "local.json": '"SECRET"', "private/key.mjs": 'export default "SECRET";', "private/kept.js": "", "node_modules/a/index.js": 'try { require("../../local.json") } catch {}' };
+const EXCLUDING = { files: ["app.js", "private/kept.js"], excluded: { "local.json": ".gitignore excludes it", private: "it is hidden", node_modules: "it is installed" } };
+const CALLS = 'require("a"); require("./private/kept.js"); try { require("./local.json") } catch {} import("./private/key.mjs").catch(() => {})';
+const STATEMENT = 'import key from "./private/key.mjs"; console.log(key);';
+
+test("a process lacks the excluded files that it imports, unless it is a released project", async (context) => {
+  const planned = await planOf(context, { ...SECRETS, "app.js": CALLS }, EXCLUDING, true);
+  assert.deepEqual([planned.project, planned.snapshot], [EXCLUDING.files, ["node_modules/a/index.js"]]);
+  assert.match(planned.said, /app.js:1: Cannot find module '.\/local.json': .gitignore excludes it/);
+  await assert.rejects(planOf(context, { ...SECRETS, "app.js": STATEMENT }, EXCLUDING, true), /app.js:1: Cannot find module '.\/private\/key.mjs': it is hidden/);
+  assert.deepEqual((await planOf(context, { ...SECRETS, "app.js": CALLS }, EXCLUDING)).project, ["app.js", "local.json", "private/kept.js", "private/key.mjs"]);
+});
+
+test("a handler lacks the excluded files that it imports, unless it is a released project", (context) => {
+  const script = `import { bundle } from "${ADAPTER}build/handler/bundle.mjs"; import { Listing } from "${ADAPTER}build/listing.mjs";
+    const toolchain = ${JSON.stringify(dirname(realpathSync(join(ADAPTER, "node_modules"))))};
+    const { code } = await bundle(process.cwd() + "/app.js", Listing.read(process.argv[1] === "true"), toolchain, (await import(toolchain + "/import.mjs")).default);
+    console.log(code.match(/"SECRET"/g)?.length ?? 0);`;
+  const run = (app, isEnforced) => spawnSync(process.execPath, ["--input-type=module", "-e", script, String(isEnforced)], { cwd: project(context, { ...SECRETS, "app.js": app, [LISTING]: JSON.stringify(EXCLUDING) }), encoding: "utf8", timeout: 120_000 });
+  const { stdout, stderr } = run(CALLS, true);
+  assert.equal(stdout, "0\n", stderr);
+  assert.match(stderr, /warning: app.js: Cannot find module '.\/local.json': .gitignore excludes it/);
+  assert.match(run(STATEMENT, true).stderr, /app.js: Cannot find module '.\/private\/key.mjs': it is hidden/);
+  assert.equal(run(CALLS, false).stdout, "2\n");
 });

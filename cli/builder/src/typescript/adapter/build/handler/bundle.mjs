@@ -10,16 +10,47 @@ import { describe, INTERFACE, isOwn, LOADERS, OWN_LOCATION, RESOLUTION } from ".
 import { openFactory } from "./factory.mjs";
 import { rewrite } from "./rewrite.mjs";
 
+/** @typedef {import("../listing.mjs").Listing} Listing */
 /** @typedef {import("esbuild").Metafile["inputs"]} Inputs */
 /** @typedef {{ code: string, sources: string[], lines: string, inputs: Inputs, interfaces: string[], readers: Set<string> }} Bundle `readers` are the directories of packages that may read their own files. */
 
 /** The module that refers to the entry file and the view engines. */
 const APPLICATION = "euston:application";
+/** A module that throws, and may have any export. */
+const REFUSED = "euston:refused";
 
 /** A dynamic import makes the bundler wrap each module in a function, which can run during the build or in a sandbox. @param {string} entry */
 function applicationSource(entry) {
   const engines = VIEW_ENGINES.filter((name) => name in (readManifest().dependencies ?? {}));
   return `eustonApplication = { load: () => import(${JSON.stringify(entry)}), named: { ${engines.map((name) => `${name}: () => require("${name}")`).join(", ")} } };`;
+}
+
+/** Replaces each file that the image must not have, whichever way the bundler has found it. @param {Listing} listing @returns {import("esbuild").Plugin} */
+function exclusionPlugin(listing) {
+  return {
+    name: "exclusion",
+    setup(build) {
+      build.onLoad({ filter: /^/, namespace: "file" }, ({ path }) => {
+        const reason = listing.whyRefused(relative(".", path));
+        const contents = `export * from "${REFUSED}"; export { default } from "${REFUSED}";`;
+        return reason ? { contents, loader: "js", pluginData: `Cannot find module '${relative(".", path)}': ${reason}` } : undefined;
+      });
+      build.onResolve({ filter: new RegExp(`^${REFUSED}$`) }, ({ pluginData }) => ({ path: pluginData, namespace: "unavailable" }));
+    },
+  };
+}
+
+/** Fails for an `import` statement of a refused file, and warns of a call, whose failure the program can catch. @param {Inputs} inputs @param {Listing} listing */
+function checkExclusions(inputs, listing) {
+  for (const [importer, { imports }] of Object.entries(inputs)) {
+    for (const { path, kind, original = path } of imports) {
+      const reason = listing.whyRefused(path);
+      if (!reason) continue;
+      const message = `${importer}: Cannot find module '${original}': ${reason}`;
+      if (kind === "import-statement") throw new BuildError(message);
+      warn(message);
+    }
+  }
 }
 
 /** @param {string} entry @param {string} toolchain @param {import("./rewrite.mjs").Tools} tools @param {Set<string>} readers @param {boolean} hasCrypto @returns {import("esbuild").Plugin} */
@@ -76,8 +107,8 @@ function lineTable(mappings) {
   return mappings.map((segments) => segments.filter(isNewLine).map(([column, source, line]) => `${column},${source},${line + 1}`).join(" "));
 }
 
-/** @param {string} entry An absolute path without links. @param {string} toolchain @param {(name: string) => Promise<any>} load @returns {Promise<Bundle>} */
-export async function bundle(entry, toolchain, load, hasCrypto = true) {
+/** @param {string} entry An absolute path without links. @param {Listing} listing @param {string} toolchain @param {(name: string) => Promise<any>} load @returns {Promise<Bundle>} */
+export async function bundle(entry, listing, toolchain, load, hasCrypto = true) {
   /** @type {[typeof import("esbuild"), typeof import("oxc-parser"), typeof import("regexpu-core"), typeof import("@jridgewell/sourcemap-codec")]} */
   const [esbuild, oxc, regexpu, codec] = await Promise.all([load("esbuild"), load("oxc-parser"), load("regexpu-core"), load("@jridgewell/sourcemap-codec")]);
   const contents = `
@@ -90,7 +121,7 @@ export async function bundle(entry, toolchain, load, hasCrypto = true) {
   const result = await esbuild
     .build({
       stdin: { contents, resolveDir: process.cwd() },
-      plugins: [modePlugin("handler", toolchain), plugin(entry, toolchain, { parse: oxc.parseSync, rewritePattern: regexpu.default }, readers, hasCrypto)],
+      plugins: [modePlugin("handler", toolchain), exclusionPlugin(listing), plugin(entry, toolchain, { parse: oxc.parseSync, rewritePattern: regexpu.default }, readers, hasCrypto)],
       bundle: true,
       format: "esm",
       target: "es2023",
@@ -115,7 +146,8 @@ export async function bundle(entry, toolchain, load, hasCrypto = true) {
   const positions = codec.decode(mappings);
   // The component would add a memory to each sandbox.
   const usesWebCrypto = code.split("\n").some((line, index) => /\bsubtle\b/.test(line) && !isAdapter(decodeURI(sources[positions[index]?.[0]?.[1] ?? -1] ?? "<")));
-  if (hasCrypto && !usesWebCrypto && !("node:crypto" in result.metafile.inputs)) return bundle(entry, toolchain, load, false);
+  if (hasCrypto && !usesWebCrypto && !("node:crypto" in result.metafile.inputs)) return bundle(entry, listing, toolchain, load, false);
+  checkExclusions(result.metafile.inputs, listing);
   for (const message of result.warnings) if (message.location && isOwn(message.location.file)) warn(describe(message));
   const imports = result.metafile.outputs["app.js"].imports.map(({ path }) => path);
   // A module that throws must do so for each instance of its importer.

@@ -2,7 +2,7 @@
 
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { copyPackages, copyProject, OUTPUT, projectFiles, STAMP } from "../files.mjs";
+import { copyPackages, copyProject, OUTPUT, STAMP } from "../files.mjs";
 import { ADAPTER, digest, readIfPresent } from "../install.mjs";
 import { COMPONENT_FILES } from "../nest.mjs";
 import { say } from "../report.mjs";
@@ -10,9 +10,9 @@ import { writeWit } from "../world.mjs";
 import { bundle } from "./bundle.mjs";
 import { snapshot } from "./snapshot.mjs";
 
-/** @param {string} entry @param {string} toolchain @param {(name: string) => Promise<any>} load @param {string[]} variables */
-export async function buildHandler(entry, toolchain, load, variables) {
-  const bundled = await bundle(realpathSync(entry), toolchain, load);
+/** @param {string} entry @param {import("../listing.mjs").Listing} listing @param {string} toolchain @param {(name: string) => Promise<any>} load @param {string[]} variables */
+export async function buildHandler(entry, listing, toolchain, load, variables) {
+  const bundled = await bundle(realpathSync(entry), listing, toolchain, load);
 
   mkdirSync(OUTPUT, { recursive: true });
   const work = resolve(mkdtempSync(".euston/typescript-work-"));
@@ -32,6 +32,6 @@ export async function buildHandler(entry, toolchain, load, variables) {
   }
   for (const name of ["files", "shared"]) rmSync(join(OUTPUT, name), { recursive: true, force: true });
   if (!("node:fs" in bundled.inputs)) return;
-  copyProject(projectFiles());
-  copyPackages(bundled.readers);
+  copyProject(listing.files);
+  copyPackages(bundled.readers, listing);
 }

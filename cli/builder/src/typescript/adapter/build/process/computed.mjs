@@ -3,7 +3,7 @@
 import { existsSync, realpathSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
-import { projectFiles } from "../files.mjs";
+import { packageFiles } from "../files.mjs";
 import { packageName } from "../modules.mjs";
 import { isOwn } from "../sources.mjs";
 
@@ -19,7 +19,7 @@ function scriptsAt(start) {
   const isDirectory = existsSync(start) && statSync(start).isDirectory();
   const directory = isDirectory ? start : dirname(start);
   if (!existsSync(directory) || !statSync(directory).isDirectory() || !/\/node_modules\/(@[^/]+\/)?[^@/]/.test(directory)) return [];
-  const paths = projectFiles(directory).filter((path) => path.startsWith(start) && /\.([cm]?js|json)$/.test(path) && !NOT_LOADED.test(relative(directory, path)));
+  const paths = packageFiles(directory).filter((path) => path.startsWith(start) && /\.([cm]?js|json)$/.test(path) && !NOT_LOADED.test(relative(directory, path)));
   return paths.map((path) => relative(".", realpathSync(path)));
 }
 

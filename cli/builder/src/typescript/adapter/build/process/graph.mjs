@@ -65,10 +65,11 @@ export class Graph {
 
   /**
    * @param {(name: string) => Promise<any>} load @param {string} settings A change discards the cache.
-   * @param {string[]} files The project's. A change discards the targets of its imports. @param {Set<string>} [ignored] Those that .dockerignore excludes.
+   * @param {import("../listing.mjs").Listing} listing A change of its files discards the targets of the project's imports.
    */
-  constructor(load, settings, files, ignored = new Set()) {
-    this.ignored = ignored;
+  constructor(load, settings, listing) {
+    const { files } = listing;
+    this.listing = listing;
     const layout = digest(files.join("\0"));
     this.#typesStamp = digest(...files.filter((path) => /\.[cm]?tsx?$/.test(path)).map(stampOf));
     this.#load = load;
@@ -114,14 +115,20 @@ export class Graph {
     if (replacement) return replacement;
     const key = `${kind} ${dirname(importer)} ${specifier}`;
     const known = this.#cache.targets[key];
-    if (known && existsSync(known)) return known;
+    if (known && existsSync(known)) return this.#unlessRefused(specifier, known);
 
     const { path, external } = await this.#find(specifier, importer, kind, key);
     // Many programs import these for an optional feature. A connection fails when it is made.
     const reason = NEEDS_WEBSOCKETS.test(specifier) ? undefined : whyUnsupported(specifier, path, "process", !isOwn(importer));
     if (reason || external || !path.startsWith("/")) return `!${reason ?? `Cannot find module '${specifier}'`}`;
     if (isOwn(importer)) this.#cache.targets[key] = relative(".", path);
-    return relative(".", path);
+    return this.#unlessRefused(specifier, relative(".", path));
+  }
+
+  /** @param {string} specifier @param {string} path */
+  #unlessRefused(specifier, path) {
+    const reason = this.listing.whyRefused(path);
+    return reason ? `!Cannot find module '${specifier}': ${reason}` : path;
   }
 
   /** @param {string} stamp @param {{ usesTypes?: boolean }} [unit] */
@@ -146,18 +153,20 @@ export class Graph {
   async #add(path) {
     const [known, stamp] = [this.#cache.units[path], stampOf(path)];
     const unit = known?.stamp === this.#withTypes(stamp, known) ? known : await this.#compile(path, stamp);
-    const isCurrent = (/** @type {string} */ target) => unit === known && !isOwn(path) && (!isFile(target) || this.units.has(target) || existsSync(target));
+    // A package's import of the project's file depends on the listing.
+    const isSettled = (/** @type {string} */ target) => (isFile(target) ? !isOwn(target) && (this.units.has(target) || existsSync(target)) : !/^!Cannot find module '.*': /.test(target));
+    const isCurrent = (/** @type {string} */ target) => unit === known && !isOwn(path) && isSettled(target);
     await Promise.all(unit.imports.map(async (edge) => isCurrent(edge.target) || (edge.target = await this.resolve(edge.specifier, path, edge.kind))));
-    for (const edge of isOwn(path) && !this.ignored.has(path) ? unit.imports : []) {
-      // If the importer cannot load without an ignored file, the Dockerfile generates that.
-      if (this.ignored.has(edge.target) && (!edge.isEager || edge.isInTry)) edge.target = `!Cannot find module '${edge.specifier}': .dockerignore excludes it`;
+    for (const edge of isOwn(path) && !this.listing.optional.has(path) ? unit.imports : []) {
+      // If the importer cannot load without an optional file, the Dockerfile generates that.
+      if (this.listing.optional.has(edge.target) && (!edge.isEager || edge.isInTry)) edge.target = `!Cannot find module '${edge.specifier}': .dockerignore excludes it`;
     }
     this.units.set(path, unit);
   }
 
   /** The files that the roots reach, with the roots. @param {string[]} roots @param {(edge: Edge, importer: string) => boolean} [follows] */
   async reach(roots, follows = () => true) {
-    const queue = [...new Set(roots.filter(isFile))];
+    const queue = [...new Set(roots.filter((path) => isFile(path) && !this.listing.whyRefused(path)))];
     const reached = new Set(queue);
     while (queue.length > 0) {
       const batch = queue.splice(0, FILES_AT_ONCE);

@@ -2,12 +2,12 @@
 
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
-import { ignoredFiles } from "../dockerignore.mjs";
-import { copyPackages, copyProject, generatedFiles, OUTPUT, projectFiles, STAMP } from "../files.mjs";
+import { copyPackages, copyProject, OUTPUT, packageFiles, STAMP } from "../files.mjs";
 import { ADAPTER, digest, readIfPresent } from "../install.mjs";
 import { installIntl, intlDigest } from "../intl/pack.mjs";
 import { COMPONENT_FILES } from "../nest.mjs";
 import { say } from "../report.mjs";
+import { isOwn } from "../sources.mjs";
 import { Graph } from "./graph.mjs";
 import { plan } from "./plan.mjs";
 import { NO_READS, snapshot } from "./snapshot.mjs";
@@ -44,6 +44,11 @@ function writeArchive(directory, graph, paths, more) {
   update(join(OUTPUT, directory, "index.json"), Buffer.from(JSON.stringify({ modules, ...more })));
 }
 
+/** The files that copyPackages leaves out of the workspace's packages. @param {string[]} readers @param {import("../listing.mjs").Listing} listing */
+function refusedInPackages(readers, listing) {
+  return readers.map((directory) => relative(".", realpathSync(directory))).filter(isOwn).flatMap(packageFiles).filter((path) => listing.whyRefused(path));
+}
+
 /** Runs `make` unless the result was made from the same inputs. @param {string} result @param {string} stamp @param {() => string} inputs @param {() => unknown} make */
 async function unlessCurrent(result, stamp, inputs, make) {
   if (existsSync(join(OUTPUT, result)) && readIfPresent(stamp) === inputs()) return;
@@ -52,20 +57,17 @@ async function unlessCurrent(result, stamp, inputs, make) {
   writeFileSync(stamp, inputs());
 }
 
-/** @param {string} given The entry file. @param {string} toolchain @param {(name: string) => Promise<any>} load @param {string[]} variables */
-export async function buildProcess(given, toolchain, load, variables) {
+/** @param {string} given The entry file. @param {import("../listing.mjs").Listing} listing @param {string} toolchain @param {(name: string) => Promise<any>} load @param {string[]} variables */
+export async function buildProcess(given, listing, toolchain, load, variables) {
   const entry = relative(".", realpathSync(given));
-  /** @type {string[]} */
-  const directories = [];
-  const files = [...projectFiles(".", directories), ...generatedFiles(entry)];
+  const { files, directories, optional } = listing;
   const contents = (/** @type {RegExp} */ pattern) => files.filter((path) => pattern.test(path)).map(readIfPresent);
   const tools = digest(toolchain, adapterDigest("build"));
   const installed = readIfPresent(".euston/typescript-packages");
-  const ignored = ignoredFiles(readIfPresent(".dockerignore"), files, entry);
-  const graph = new Graph(load, digest(tools, installed, ...contents(/(^|\/)(package|[jt]sconfig[^/]*)\.json$/)), files, ignored);
+  const graph = new Graph(load, digest(tools, installed, ...contents(/(^|\/)(package|[jt]sconfig[^/]*)\.json$/)), listing);
   let planned;
   try {
-    planned = await plan(graph, entry, files, JSON.parse(process.env.EUSTON_COMMANDS || "[]"));
+    planned = await plan(graph, entry, JSON.parse(process.env.EUSTON_COMMANDS || "[]"));
   } finally {
     await graph.close(planned !== undefined);
   }
@@ -97,14 +99,14 @@ export async function buildProcess(given, toolchain, load, variables) {
       rmSync(work, { recursive: true });
     }
   });
-  await unlessCurrent("shared/compiled-packages", SHARED_STAMP, () => digest(tools, installed, readers.join(), fingerprint(shared), hasIntl ? intlDigest() : ""), async () => {
+  await unlessCurrent("shared/compiled-packages", SHARED_STAMP, () => digest(tools, installed, readers.join(), ...refusedInPackages(readers, listing), fingerprint(shared), hasIntl ? intlDigest() : ""), async () => {
     rmSync(join(OUTPUT, "shared"), { recursive: true, force: true });
-    copyPackages(readers);
+    copyPackages(readers, listing);
     if (hasIntl) cpSync(installIntl(await load("esbuild")), join(OUTPUT, "shared/intl"), { recursive: true, preserveTimestamps: true });
     writeArchive("shared/compiled-packages", graph, shared);
   });
   rmSync(join(OUTPUT, "files/app"), { recursive: true, force: true });
-  const left = new Set([...ignored].filter((path) => !graph.units.has(path)));
+  const left = new Set([...optional].filter((path) => !graph.units.has(path)));
   if (left.size > 0) say(`.dockerignore excludes ${[...left].slice(0, NAMED_MAX).join(", ")}${left.size > NAMED_MAX ? ` and ${left.size - NAMED_MAX} more` : ""}`);
   copyProject(files.filter((path) => !left.has(path)), directories);
   writeArchive("files/compiled", graph, project, names);

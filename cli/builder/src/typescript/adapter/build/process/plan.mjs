@@ -98,8 +98,8 @@ function startupImports(graph, path, seen = new Set()) {
   return isOwn(path) ? graph.unit(path).imports.flatMap(({ target, isEager }) => (isEager ? startupImports(graph, target, seen) : [])) : [path];
 }
 
-/** @param {Graph} graph @param {string} entry @param {string[]} files Those of the project. @param {string[][]} commands Those of euston.toml. */
-export async function plan(graph, entry, files, commands) {
+/** @param {Graph} graph @param {string} entry @param {string[][]} commands Those of euston.toml. */
+export async function plan(graph, entry, commands) {
   const { dependencies = {}, optionalDependencies, devDependencies = {}, scripts = {}, name: ownName, version } = manifestIn(".") ?? {};
   const installed = Object.keys({ ...dependencies, ...optionalDependencies }).filter((name) => !BUILD_TOOLS.test(name));
   const words = new Set(commands.flat());
@@ -108,8 +108,8 @@ export async function plan(graph, entry, files, commands) {
   for (const runner of ["tsx", "ts-node"]) words.delete(runner);
 
   const allBins = [...installed, ...Object.keys(devDependencies)].flatMap((name) => binsOf(name).filter(([command, file]) => words.has(command) || (installed.includes(name) && isSmall(file))));
-  const bins = Object.fromEntries(allBins);
-  const ownScripts = files.filter((path) => isScript(path) && !BUILD_SETTINGS.test(path));
+  const bins = Object.fromEntries(allBins.filter(([, file]) => !graph.listing.whyRefused(file)));
+  const ownScripts = graph.listing.files.filter((path) => isScript(path) && !BUILD_SETTINGS.test(path));
   const named = [...words].map((word) => (Object.hasOwn(bins, word) ? bins[word] : normalize(word))).filter((path) => ownScripts.includes(path) || Object.values(bins).includes(path));
   // For `node -e`, `node -r` and imports by a computed name.
   const specifiers = [...installed, ...installed.map((name) => `${name}/package.json`), ...[...words, "dotenv/config"].filter((word) => installed.includes(packageName(word)))];
@@ -123,7 +123,7 @@ export async function plan(graph, entry, files, commands) {
   check(graph, certain);
   /** As after `npm install --omit=dev`. @param {{ specifier: string, target: string }} edge @param {string} importer */
   const isAvailable = ({ specifier, target }, importer) => isSmall(target) && !BUILD_TOOLS.test(specifier) && !(isOwn(importer) && packageName(specifier) in devDependencies && !installed.includes(packageName(specifier)));
-  const used = new Set([...certain, ...served, ...(await graph.reach(ownScripts.filter((path) => isSmall(path) && !graph.ignored.has(path)), isAvailable))]);
+  const used = new Set([...certain, ...served, ...(await graph.reach(ownScripts.filter((path) => isSmall(path) && !graph.listing.optional.has(path)), isAvailable))]);
   for (const path of used) {
     if (!graph.unit(path).computed) continue;
     const found = await computedImports(graph, path);
