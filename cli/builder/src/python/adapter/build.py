@@ -1,6 +1,7 @@
 """Builds the project in the working directory into .euston/build.
 
-build.py FILE[:ATTRIBUTE]
+build.py --prepare FILE[:ATTRIBUTE]          does all that may write into the project, before the CLI lists its files
+build.py FILE[:ATTRIBUTE]                    builds with the files of .euston/files.json
 build.py --fetch                             only fills the cache, for later builds without a network
 build.py --check                             only reports on the packages, for `euston init`
 build.py --wheels DIRECTORY [REQUIREMENT...] only writes the wheels of the native packages

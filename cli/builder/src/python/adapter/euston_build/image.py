@@ -21,7 +21,8 @@ from typing import Any
 
 from . import packages
 from .component import componentize, copy_library, precompile, standard_library
-from .project import Entry, Listing, list_files
+from .listing import Listing, copy
+from .project import Entry
 from .requirements import STATE, Package, compile_lock, read_toml, resolve
 from .system import ADAPTER, link_tree, publish, remove, say, temporary_directory, warn
 from .toolchain import SPIN_SDK, Toolchain
@@ -29,23 +30,16 @@ from .toolchain import SPIN_SDK, Toolchain
 BUILD = Path(".euston", "build")
 
 
-def list_project() -> tuple[Listing, list[str]]:
-    """Returns the project's files, and the paths of [files]."""
+def added_files() -> list[str]:
+    """The paths of the files that only a container has."""
     settings = read_toml(Path("euston.toml"))
-    listing = list_files(Path(), settings.get("env-files", []))
-    added = settings.get("files", {})
-    replicated = {Path("/0", name) for name in settings.get("stores", {}).get("sqlite-files", {})}
-    for path, reason in listing.withheld:
-        if f"/0/{path}" not in added and Path("/0", path) not in replicated:
-            warn(f'{path} is not in the image, because {reason}. To add it, write "/0/{path}" = "{path}" under [files]')
-    return listing, sorted(added)
+    return sorted([*settings.get("files", {}), *settings.get("secret-files", {})])
 
 
-def build(toolchain: Toolchain, entry: Entry) -> None:
-    listing, added = list_project()
+def build(toolchain: Toolchain, entry: Entry, listing: Listing) -> None:
     library, entries, has_sdk = fetch(toolchain)
     variables = sorted(filter(None, os.environ.get("EUSTON_VARIABLES", "").split(",")))
-    task = {"entry": asdict(entry), "variables": variables, "added_files": added, "spin_sdk": has_sdk}
+    task = {"entry": asdict(entry), "variables": variables, "added_files": added_files(), "spin_sdk": has_sdk}
     base = fingerprint([toolchain.id, task, entries], [ADAPTER / "world.wit", *adapter_files()])
     digest = fingerprint([base, listing.directories], listing.files)
     stamp = STATE / "build.json"
@@ -114,7 +108,7 @@ def snapshot(toolchain: Toolchain, task: dict[str, Any], listing: Listing, base:
     mounts = (BUILD / "files" / "0", BUILD / "shared" / "1", BUILD / "shared" / "2")
 
     def run(extra: dict[str, Any]) -> dict[str, Any]:
-        copy_project(listing, mounts[0])
+        copy(listing, mounts[0])
         return componentize(toolchain, mounts, {**task, **extra}, BUILD / "app.wasm")
 
     say("Importing the application")
@@ -145,11 +139,3 @@ def snapshot(toolchain: Toolchain, task: dict[str, Any], listing: Listing, base:
             shutil.copy2(path, mounts[0] / path)
     (BUILD / "files" / "tmp").mkdir(exist_ok=True)
     return warnings
-
-
-def copy_project(listing: Listing, target: Path) -> None:
-    remove(target)
-    for directory in [Path(), *listing.directories]:
-        (target / directory).mkdir(parents=True)
-    for path in listing.files:
-        shutil.copy2(path, target / path)

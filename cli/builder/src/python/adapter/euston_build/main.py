@@ -5,11 +5,13 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from . import listing
 from .project import parse_entry
 from .system import BuildError, limit_commands, say
 from .toolchain import Toolchain
 
 CHECK_SECONDS_MAX = 120
+OPTIONS = ("--prepare", "--fetch", "--check", "--wheels")
 
 
 def main(arguments: list[str]) -> int:
@@ -24,24 +26,30 @@ def main(arguments: list[str]) -> int:
 
 
 def dispatch(arguments: list[str]) -> None:
-    is_export = arguments[:1] == ["--wheels"]
-    if len(arguments) < 2 if is_export else len(arguments) != 1:
-        raise BuildError("expected a directory after --wheels" if is_export else "expected one argument, such as src/app.py:app")
-    entry = None if arguments[0] in ("--fetch", "--check", "--wheels") else parse_entry(arguments[0], Path())
+    option, operands = (arguments[0], arguments[1:]) if arguments[:1] and arguments[0] in OPTIONS else ("", arguments)
+    if option == "--wheels" and not operands:
+        raise BuildError("expected a directory after --wheels")
+    has_entry = option in ("", "--prepare")
+    if option != "--wheels" and len(operands) != has_entry:
+        raise BuildError("expected one argument, such as src/app.py:app" if has_entry else f"expected no argument after {option}")
+    entry = parse_entry(operands[0], Path()) if has_entry else None
     mode = os.environ.get("EUSTON_MODE", "handler")
     if mode not in ("handler", "process"):
         raise BuildError(f"EUSTON_MODE is {mode!r}; expected handler or process")
-    if arguments[0] == "--check":
+    if option == "--prepare":
+        return
+    files = listing.read() if entry else None
+    if option == "--check":
         limit_commands(CHECK_SECONDS_MAX)
     toolchain = Toolchain()
     # These modules need the toolchain's libraries.
     from . import check, export, image, process
 
-    if entry:
-        (process if mode == "process" else image).build(toolchain, entry)
-    elif is_export:
-        export.write_wheels(toolchain, Path(arguments[1]), arguments[2:])
-    elif arguments[0] == "--check":
+    if entry and files:
+        (process if mode == "process" else image).build(toolchain, entry, files)
+    elif option == "--wheels":
+        export.write_wheels(toolchain, Path(operands[0]), operands[1:])
+    elif option == "--check":
         check.report(toolchain)
     elif mode == "process":
         process.snapshot(toolchain, process.fetch(toolchain)[1])

@@ -9,9 +9,10 @@ import shutil
 from dataclasses import asdict
 from pathlib import Path
 
-from . import corrections, dockerignore, image
+from . import corrections, image
 from .component import componentize, copy_library
-from .image import BUILD, copy_project, fingerprint
+from .image import BUILD, fingerprint
+from .listing import Listing, copy
 from .project import Entry
 from .requirements import STATE
 from .system import ADAPTER, BuildError, cache, cached, link_tree, remove, say, temporary_directory
@@ -20,9 +21,7 @@ from .toolchain import Toolchain
 SNAPSHOTS_KEPT = 16
 
 
-def build(toolchain: Toolchain, entry: Entry) -> None:
-    listing, _ = image.list_project()
-    listing.files = dockerignore.apply(Path(), listing.files, entry)
+def build(toolchain: Toolchain, entry: Entry, listing: Listing) -> None:
     library, packages = fetch(toolchain)
     settings = {**asdict(entry), "is_worker": os.environ.get("EUSTON_WORKER") == "1"}
     state = {"snapshot": identify(toolchain, packages), "project": fingerprint([settings, listing.directories], listing.files)}
@@ -38,7 +37,7 @@ def build(toolchain: Toolchain, entry: Entry) -> None:
         link_tree(library, BUILD / "shared" / "python")
         for directory in packages:
             link_tree(directory, BUILD / "shared" / "1")
-    copy_project(listing, BUILD / "files" / "0")
+    copy(listing, BUILD / "files" / "0")
     (BUILD / "files" / "tmp").mkdir(exist_ok=True)
     (BUILD / "files" / "euston-python.json").write_text(json.dumps(settings))
     stamp.write_text(json.dumps(state))

@@ -7,8 +7,6 @@ import struct
 import sys
 
 from euston import _columns, _sql
-from euston_build import dockerignore
-from euston_build.system import BuildError
 from euston_guest import wal
 from euston_guest.process import certificates, ciphers, command_line, headers
 
@@ -19,8 +17,6 @@ def check(data: bytes) -> None:
         certificates.describe(data)
     with contextlib.suppress(ValueError):
         assert set(ciphers.select(text)) <= ciphers.SUITES.keys()
-    with contextlib.suppress(BuildError):
-        dockerignore.parse(text)
     # A fuzzer would not find the header's checksum.
     header = data[:24].ljust(24)
     log = header + struct.pack(">II", *wal.checksum("<", header, [0, 0])) + data[24:]
@@ -42,7 +38,7 @@ def check(data: bytes) -> None:
 if __name__ == "__main__":
     import atheris
 
-    for module in (_columns, _sql, certificates, ciphers, command_line, dockerignore, headers, wal):
+    for module in (_columns, _sql, certificates, ciphers, command_line, headers, wal):
         for function in vars(module).values():
             if hasattr(function := getattr(function, "__wrapped__", function), "__code__"):
                 atheris.instrument_func(function)

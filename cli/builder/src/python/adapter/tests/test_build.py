@@ -1,11 +1,11 @@
-import sqlite3
+import json
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from euston_build import packages, requirements
-from euston_build.project import Entry, list_files, parse_entry, with_included
+from euston_build import listing, packages, requirements
+from euston_build.project import Entry, parse_entry, with_included
 from euston_build.system import ADAPTER, BuildError
 
 
@@ -45,17 +45,20 @@ def test_a_bad_entry_fails_before_anything_is_installed(tmp_path, entry):
     assert not (tmp_path / "cache").exists()
 
 
-def test_secrets_and_junk_stay_out_of_the_image(tmp_path):
-    project = tmp_path / "project"
-    junk = [".env", "prod.env", "settings.txt", "a/.git/config", "env/pyvenv.cfg", "env/lib/x.py", "node_modules/x.js", "a/__pycache__/x.pyc"]
-    write(project, {name: "" for name in [*junk, "app.py", "a/page.html"]} | {"key.pem": "-----BEGIN RSA PRIVATE KEY-----"})
-    write(tmp_path, {"outside.txt": ""})
-    sqlite3.connect(project / "data").execute("CREATE TABLE t (id)")
-    for name, target in {"out": tmp_path / "outside.txt", "hidden": ".env", "in": "app.py", "a/loop": ".."}.items():
-        (project / name).symlink_to(target)
-    listing = list_files(project, ["settings.txt"])
-    assert [str(path) for path in listing.files] == ["a/page.html", "app.py", "in"]
-    assert [str(path) for path, _ in listing.withheld] == ["data", "hidden", "key.pem", "out"]
+def test_the_image_has_exactly_the_listed_files(home):
+    write(Path(), {"app.py": "code", "a/.hidden": "", "a/other.py": ""})
+    Path("link").symlink_to("app.py")
+    write(Path(), {listing.FILE: json.dumps({"files": ["a/.hidden", "link"], "directories": ["a", "a/empty"]})})
+    listing.copy(listing.read(), home / "image")
+    assert sorted(str(path.relative_to(home / "image")) for path in (home / "image").rglob("*")) == ["a", "a/.hidden", "a/empty", "link"]
+    assert not (home / "image/link").is_symlink() and (home / "image/link").read_text() == "code"
+
+
+@pytest.mark.parametrize("text", [None, "", "[]", '{"files": []}', '{"files": "ab", "directories": []}', '{"files": ["../a"], "directories": []}'])
+def test_a_build_needs_a_valid_list_of_files(home, text):
+    write(Path(), {} if text is None else {listing.FILE: text})
+    with pytest.raises(BuildError, match="files.json is missing" if text is None else "cannot read .euston/files.json"):
+        listing.read()
 
 
 @pytest.mark.parametrize(

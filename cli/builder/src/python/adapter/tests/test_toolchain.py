@@ -11,7 +11,6 @@ import pytest
 from conftest import Index
 from euston_build import image, mirror, packages, requirements, toolchain
 from euston_build.download import download
-from euston_build.project import list_files
 from euston_build.system import ADAPTER, BuildError, cache
 from euston_build.toolchain import Toolchain
 
@@ -112,19 +111,6 @@ def test_a_refusing_mirror_is_named_without_its_password(lock: Path, index: Inde
     with pytest.raises(BuildError, match=f"from {index.origin}/simple; check") as error:
         Toolchain()
     assert not re.search("EOFError|mistaken", str(error.value))
-
-
-@pytest.mark.parametrize("name", ["uv.toml", "pyproject.toml", "dev-requirements.txt", "requirements/dev.txt", "included.list"])
-def test_a_file_with_a_mirrors_password_is_not_in_the_image(home: Path, name: str) -> None:
-    write(Path("requirements.txt"), "-r included.list")
-    write(Path("app.py"), "URL = 'https://user:secret@api.example'")
-    write(Path(name), "")
-    for login, is_secret in {"user:a:b@": True, "token@": True, "user:${PASSWORD}@": False, "${TOKEN}@": False, "": False}.items():
-        for encoding in ("utf-8", "utf-16"):
-            Path(name).write_text(f"-i https://{login}mirror.example:8443/a@b\n", encoding=encoding)
-            listing = list_files(Path(), [])
-            assert listing.withheld == [(Path(name), "it has credentials in a URL")] * is_secret, login
-            assert (Path(name) in listing.files) != is_secret
 
 
 def test_time_zones_are_the_locked_ones_unless_the_project_requires_its_own(installed: Toolchain, index: Index, monkeypatch: pytest.MonkeyPatch) -> None:
