@@ -118,6 +118,10 @@ func (a *adaptation) prepare(p *pkg) error {
 		}
 		return fmt.Errorf("%w\n  if the service never calls it, set %s=%s", needsCgo(p), stubsVariable, p.ImportPath)
 	}
+	if p.ImportPath == dnsPath {
+		c.differing = withoutControlMessages(sources)
+		return a.useLinuxFiles(p, c)
+	}
 	// No file matches this architecture, so it selects neither assembly nor stubs for browsers.
 	arch := "generic"
 	if isBolt(p.ImportPath) {
@@ -140,6 +144,20 @@ func (a *adaptation) prepare(p *pkg) error {
 		return a.useLinuxFiles(p, c)
 	}
 	return nil
+}
+
+// This package's UDP servers need control messages, which choose a reply's source among a host's addresses. A pod has one address.
+const dnsPath = "github.com/miekg/dns"
+
+// withoutControlMessages returns the file of that package that uses them, and its alternative.
+func withoutControlMessages(sources []sourceFile) []sourceFile {
+	pair := slices.DeleteFunc(sources, func(file sourceFile) bool {
+		return !slices.Contains([]string{"udp.go", "udp_no_control.go", "udp_windows.go"}, file.name)
+	})
+	if len(pair) != 2 || pair[0].selected == pair[1].selected {
+		return nil
+	}
+	return pair
 }
 
 func isDriverName(text string) bool { return text == "euston" }

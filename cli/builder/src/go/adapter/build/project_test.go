@@ -105,6 +105,22 @@ func TestEveryKindOfProjectIsBuiltWithoutChangesToIt(t *testing.T) {
 	}
 }
 
+func TestADNSServerNeedsNoControlMessages(t *testing.T) {
+	t.Chdir(t.TempDir())
+	write(t, ".", files{
+		"go.mod":                "module app\ngo 1.26\nrequire " + dnsPath + " v1.0.0\nreplace " + dnsPath + " => ./dns",
+		"main.go":               "package main\nimport \"" + dnsPath + "\"\nfunc main() { println(dns.Text) }",
+		"dns/go.mod":            "module " + dnsPath,
+		"dns/udp.go":            "//go:build !darwin\n\npackage dns\nvar Text = \"with the messages\"",
+		"dns/udp_no_control.go": "//go:build darwin\n\npackage dns\nvar Text = \"without the messages\"",
+	})
+	module, err := buildHere(t, ".")
+	check(t, err)
+	if !strings.Contains(module, "without the messages") {
+		t.Error("the package has its file for control messages")
+	}
+}
+
 func TestTheScriptAppliesFlagsOnlyToTheProject(t *testing.T) {
 	enterProject(t, files{"lib.go": "//go:build extra\n\npackage lib\nvar Text = \"from the tag\"", "other.go": "//go:build !extra\n\npackage lib\nvar Text int"})
 	goCommand(t, "mod", "vendor")
