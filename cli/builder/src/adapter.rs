@@ -12,7 +12,9 @@ use crate::language::EmbeddedAdapter;
 use crate::languages;
 
 /// In a project: its adapter, and what that builds.
-const DIRECTORY: &str = ".euston";
+pub(crate) const DIRECTORY: &str = ".euston";
+
+const PACKAGES: &str = "EUSTON_PACKAGES";
 
 /// A variable without a value is not inherited from the user's shell either.
 pub(crate) type Environment = Vec<(&'static str, Option<String>)>;
@@ -55,13 +57,27 @@ fn embedded(adapter: Adapter) -> anyhow::Result<&'static EmbeddedAdapter> {
     found.with_context(|| format!("the adapter {} has no build", adapter.name()))
 }
 
+/// The project's directory for the build, which Git ignores.
+///
+/// # Errors
+/// If it is a link, or cannot be created.
+pub(crate) fn directory(project: &Path) -> anyhow::Result<PathBuf> {
+    let root = project.join(DIRECTORY);
+    ensure!(!root.is_symlink(), "{} must not be a link", root.display());
+    if !root.exists() {
+        let created =
+            fs::create_dir(&root).and_then(|()| fs::write(root.join(".gitignore"), "*\n"));
+        created.with_context(|| format!("cannot create {}", root.display()))?;
+    }
+    Ok(root)
+}
+
 /// Writes this binary's version of the adapter into a project, unless it is there.
 ///
 /// # Errors
 /// If a file cannot be written.
 pub(crate) fn install(project: &Path, adapter: Adapter) -> anyhow::Result<()> {
-    let root = project.join(DIRECTORY);
-    ensure!(!root.is_symlink(), "{} must not be a link", root.display());
+    let root = directory(project)?;
     let own = embedded(adapter)?.files.iter();
     let own = own.map(|(path, content)| (Path::new(adapter.name()).join(path), *content));
     let files = own.chain([(".gitignore".into(), &b"*\n"[..])]);
@@ -108,13 +124,19 @@ pub(crate) fn environment(file: &Settings, variables: &[String]) -> Environment 
             "EUSTON_COMMANDS",
             Some(serde_json::json!(file.command_lines()).to_string()),
         ),
-        ("EUSTON_PACKAGES", Some(packages.to_string())),
+        (PACKAGES, Some(packages.to_string())),
         (
             "EUSTON_BUILD_FLAGS",
             (!file.build_flags.is_empty()).then(|| serde_json::json!(file.build_flags).to_string()),
         ),
     ]
     .into()
+}
+
+/// The part that a project's own command gets, for the adapter's scripts.
+pub(crate) fn of_scripts(environment: &Environment) -> impl Iterator<Item = (&str, &str)> {
+    let packages = environment.iter().filter(|(name, _)| *name == PACKAGES);
+    packages.filter_map(|(name, value)| Some((*name, value.as_deref()?)))
 }
 
 /// The commands that build `entry`, in the project's directory. With `path`, it is the further program at that path in the image.

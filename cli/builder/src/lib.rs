@@ -6,6 +6,7 @@
 pub mod adapter;
 pub mod cache;
 mod docker;
+pub mod files;
 mod go;
 mod handler;
 pub mod init;

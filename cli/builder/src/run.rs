@@ -10,6 +10,8 @@ use euston_project::Adapter;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 
+use crate::files::Selection;
+use crate::files::generated::Recorder;
 use crate::project::{FILE, Project};
 use crate::toolchain::Missing;
 use crate::{adapter, languages};
@@ -28,6 +30,7 @@ pub struct Build {
     commands: Vec<(PathBuf, String)>,
     /// Runs after them.
     adapter: Option<AdapterBuild>,
+    files: Selection,
     /// Directories, each with the patterns of its sources. Without patterns, every file is one.
     pub sources: Vec<(PathBuf, Vec<String>)>,
 }
@@ -86,6 +89,7 @@ impl Build {
         Ok(has_steps.then_some(Self {
             commands,
             adapter,
+            files: Selection::of(project),
             sources,
         }))
     }
@@ -99,24 +103,63 @@ impl Build {
         if let Some(build) = &self.adapter {
             adapter::install(&build.directory, build.adapter)?;
         }
+        let recorder = self.files.record()?;
+        let prepared = self.prepare().await;
+        recorder.map(Recorder::finish).transpose()?;
+        prepared?;
+        let Some(build) = &self.adapter else {
+            return Ok(());
+        };
+        if !build.adapter.builds_command() {
+            self.files.write_list()?;
+        }
+        let mut programs = vec![(build.entry.as_str(), None)];
+        programs.extend((build.programs.iter()).map(|(path, entry)| (&**entry, Some(&**path))));
+        for program in programs {
+            eprintln!("Building: {}", program.0);
+            build
+                .run(adapter::commands(
+                    build.adapter,
+                    program,
+                    &build.environment,
+                )?)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// The steps that may write into the project.
+    async fn prepare(&self) -> anyhow::Result<()> {
         for (directory, command) in &self.commands {
             eprintln!("Building: {}", command.trim().replace('\n', "\n          "));
             let mut shell = Command::new("/bin/sh");
             // With -e, a failure in any line of a script fails the build.
             shell.args(["-e", "-c", command]);
+            if let Some(build) = &self.adapter {
+                shell.envs(adapter::of_scripts(&build.environment));
+            }
             run(&Path::new(".").join(directory), shell).await?;
         }
-        if let Some(build) = &self.adapter {
-            let mut programs = vec![(build.entry.as_str(), None)];
-            programs.extend((build.programs.iter()).map(|(path, entry)| (&**entry, Some(&**path))));
-            for program in programs {
-                eprintln!("Building: {}", program.0);
-                for command in adapter::commands(build.adapter, program, &build.environment)? {
-                    if let Err(error) = run(&build.directory, command).await {
-                        print_missing_tools(build.adapter).await;
-                        return Err(error);
-                    }
-                }
+        if let Some(build) = self
+            .adapter
+            .as_ref()
+            .filter(|one| !one.adapter.builds_command())
+        {
+            let mut commands =
+                adapter::commands(build.adapter, ("--prepare", None), &build.environment)?;
+            commands.last_mut().map(|last| last.arg(&build.entry));
+            build.run(commands).await?;
+        }
+        Ok(())
+    }
+}
+
+impl AdapterBuild {
+    async fn run(&self, commands: Vec<Command>) -> anyhow::Result<()> {
+        for command in commands {
+            if let Err(error) = run(&self.directory, command).await {
+                print_missing_tools(self.adapter).await;
+                return Err(error);
             }
         }
         Ok(())

@@ -17,6 +17,12 @@ pub(crate) enum ImageCommand {
         #[arg(long)]
         build: bool,
     },
+    /// List the project's files that its image gets, and those that it leaves out. Runs no build
+    Files {
+        /// An euston.toml or its directory, or a directory with an index.html
+        #[arg(default_value = ".")]
+        path: PathBuf,
+    },
     /// List the images, including untagged ones
     List,
     /// Show an image's type, capabilities, imports, exports, size and digest

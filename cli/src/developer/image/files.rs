@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use euston_builder::adapter;
+use euston_builder::files::{Entry, Lister, Listing, Selection, file_names, is_hidden};
 use euston_builder::project::{FILE, INDEX_PAGE, Project};
 use euston_images::internal::{
     FileLayer, FileRoles, PackedLayer, READ_ONLY_MAX, SITE_DIRECTORY, SiteSettings,
@@ -16,7 +17,6 @@ use euston_site::names::{is_rules, uncompressed};
 
 use super::layer_cache;
 use super::rules::{RuleKinds, Rules};
-use super::tree::{Entry, Lister, file_names, is_hidden};
 
 /// Of files that are rarely meant for the public.
 const PRIVATE_ENDINGS: [&str; 5] = [".key", ".pem", ".db", ".sqlite", ".sqlite3"];
@@ -36,6 +36,8 @@ pub(super) struct Files {
     site: Option<(PathBuf, Option<String>)>,
     /// Settings and secrets, which are left out of every directory.
     private: Vec<PathBuf>,
+    /// `None` without a project.
+    selection: Option<Selection>,
     /// `[image]`, unless it is empty.
     pub(super) config: Option<ImageConfig>,
 }
@@ -61,6 +63,7 @@ impl Files {
         let (named, output) = (file.files.iter(), adapter::Output::of(&dir));
         Self {
             config: Some(file.image.clone()).filter(|config| *config != ImageConfig::default()),
+            selection: Some(Selection::of(project)),
             built: file.adapter.map(|_| dir.clone()),
             named: Vec::from_iter(named.map(|(path, from)| (path.clone(), inside(from)))),
             programs: Vec::from_iter(
@@ -110,22 +113,60 @@ impl Files {
         self.site.is_some()
     }
 
+    fn lister(&self) -> Lister {
+        let mut lister = Lister::default();
+        lister
+            .private
+            .extend(self.private.iter().flat_map(|path| path.canonicalize()));
+        lister
+    }
+
+    fn list(&self, dir: &Path, lister: &mut Lister) -> anyhow::Result<Listing> {
+        if let Some(selection) = &self.selection {
+            return selection.directory(dir, lister);
+        }
+        let mut listing = Listing::default();
+        listing.entries = lister.list(dir, is_hidden)?;
+        Ok(listing)
+    }
+
+    /// The user's files, without building: each place in the image, and what it gets. A site has no place.
+    pub(super) fn listings(&self) -> anyhow::Result<Vec<(Option<&str>, Listing)>> {
+        let (mut all, mut lister) = (Vec::new(), self.lister());
+        if let Some(selection) = &self.selection
+            && let Some(place) = selection.image_directory()
+        {
+            all.push((Some(place), selection.project()?));
+        }
+        let named = self.named.iter().map(|(path, from)| (Some(&**path), from));
+        for (place, from) in named.chain(self.site.iter().map(|(dir, _)| (None, dir))) {
+            let mut listing = Listing::default();
+            if from.is_file() {
+                listing.entries.push(Entry {
+                    name: PathBuf::new(),
+                    path: from.clone(),
+                    is_dir: false,
+                });
+            } else {
+                listing = self.list(from, &mut lister)?;
+            }
+            listing.warnings.append(&mut lister.warnings);
+            all.push((place, listing));
+        }
+        Ok(all)
+    }
+
     /// Each directory is a layer, so that a deployment uploads only those that changed. Blocks.
     pub(super) fn pack(&self, has_program: bool) -> anyhow::Result<Packed> {
         ensure!(
             has_program || self.named.is_empty(),
             "[files] requires a guest that reads them; a site's files belong in its directory"
         );
-        let (mut packed, mut lister) = (Packed::default(), Lister::default());
+        let (mut packed, mut lister) = (Packed::default(), self.lister());
         ensure!(
             has_program || self.config.is_none(),
             "[image] requires a guest"
         );
-        lister.private = self
-            .private
-            .iter()
-            .flat_map(|path| path.canonicalize())
-            .collect();
         if let Some(project) = &self.built {
             packed.add_built(project, &mut lister)?;
         }
@@ -142,11 +183,11 @@ impl Files {
             if let Some(other) = below.filter(|_| from.is_file() && path != "/") {
                 bail!("[files] {path:?} is a file, so it cannot contain {other:?}");
             }
-            let added = packed.add_named(path, from, &mut lister);
+            let added = packed.add_named(self, (path, from), &mut lister);
             added.with_context(|| format!("[files] {path:?}"))?;
         }
         if let Some((dir, fallback)) = &self.site {
-            let added = packed.add_site(dir, fallback.as_deref(), has_program, &mut lister);
+            let added = packed.add_site(self, (dir, fallback.as_deref()), has_program, &mut lister);
             added.context("the static site")?;
         }
         ensure!(
@@ -187,13 +228,26 @@ impl Packed {
         Ok(())
     }
 
-    fn add_named(&mut self, path: &str, from: &Path, lister: &mut Lister) -> anyhow::Result<()> {
+    fn entries(&mut self, listing: Listing) -> Vec<Entry> {
+        if let Some(note) = listing.note() {
+            eprintln!("{note}");
+        }
+        self.warnings.extend(listing.warnings);
+        listing.entries
+    }
+
+    fn add_named(
+        &mut self,
+        files: &Files,
+        (path, from): (&str, &Path),
+        lister: &mut Lister,
+    ) -> anyhow::Result<()> {
         let inner = Path::new(path.trim_start_matches('/'));
         let metadata = from.metadata();
         let metadata = metadata.with_context(|| format!("cannot read {}", from.display()))?;
         self.inputs.push(from.to_owned());
         if metadata.is_dir() {
-            let entries = lister.list(from, is_hidden)?;
+            let entries = self.entries(files.list(from, lister)?);
             self.layers.push(layer_of(inner, &entries, true)?.finish()?);
             self.inputs.extend(entries.into_iter().map(|one| one.path));
             if path != "/" && !self.roles.read_only.iter().any(|known| known == path) {
@@ -213,12 +267,12 @@ impl Packed {
 
     fn add_site(
         &mut self,
-        dir: &Path,
-        fallback: Option<&str>,
+        files: &Files,
+        (dir, fallback): (&Path, Option<&str>),
         has_program: bool,
         lister: &mut Lister,
     ) -> anyhow::Result<()> {
-        let mut entries = lister.list(dir, is_hidden)?;
+        let mut entries = self.entries(files.list(dir, lister)?);
         self.inputs.push(dir.to_owned());
         self.inputs
             .extend(entries.iter().map(|one| one.path.clone()));

@@ -10,7 +10,7 @@ use euston_images::internal::PackedLayer;
 use euston_images::{Algorithm, Hasher};
 use tempfile::NamedTempFile;
 
-use super::tree::Entry;
+use euston_builder::files::Entry;
 
 /// A change time, in seconds and nanoseconds.
 type Time = (i64, i64);
@@ -87,8 +87,8 @@ mod tests {
 
     use euston_images::internal::FileLayer;
 
-    use super::super::tree::Lister;
     use super::*;
+    use euston_builder::files::Lister;
 
     #[test]
     fn a_layer_is_packed_again_only_after_a_change_or_damage() {

@@ -6,12 +6,12 @@ mod docker_login;
 mod files;
 mod inspect;
 mod layer_cache;
+mod listing;
 mod previous;
 mod prune;
 mod report;
 mod rules;
 mod source;
-mod tree;
 
 use std::path::Path;
 
@@ -53,6 +53,7 @@ pub(crate) async fn run(command: ImageCommand, global: &Global) -> anyhow::Resul
         ImageCommand::Push { file, .. } => Access::cluster().for_path(file),
         ImageCommand::Delete { .. } => Access::cluster().destructive(true),
         ImageCommand::Prune { dry_run, .. } => Access::cluster().destructive(!dry_run),
+        ImageCommand::Files { path } => return listing::run(path, global.output),
         ImageCommand::List | ImageCommand::Inspect { .. } => Access::cluster(),
     };
     let (client, url) = destination::connect(global, access).await?;
@@ -159,7 +160,7 @@ async fn execute(
             }
         }
         // Handled earlier, because it may need no cluster.
-        ImageCommand::Inspect { .. } => Ok(()),
+        ImageCommand::Inspect { .. } | ImageCommand::Files { .. } => Ok(()),
         ImageCommand::Prune {
             repositories,
             dry_run,

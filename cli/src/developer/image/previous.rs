@@ -13,7 +13,7 @@ use euston_site::assets;
 use euston_site::names::{PREVIOUS_DIRECTORY, RULES_DIRECTORY, uncompressed};
 
 use super::rules::Rules;
-use super::tree::{Lister, file_names, is_hidden};
+use euston_builder::files::{Lister, file_names, is_hidden};
 
 const KEEP_TIME: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 const RELEASES_MAX: usize = 5;

@@ -19,6 +19,8 @@ use crate::sandbox::{self, Mode, Sandbox};
 use crate::values::SecretReference;
 use crate::{sqlite_files, values};
 
+const IGNORE_FILE: &str = "build.ignore-file";
+
 /// The annotations that the keys of subscriptions or schedules set, by the name of each.
 pub(crate) type Annotations = BTreeMap<String, BTreeMap<String, String>>;
 
@@ -44,8 +46,8 @@ pub struct Settings {
     pub programs: Vec<(String, String)>,
     /// Absolute paths in the image, and their files or directories.
     pub files: Vec<(String, PathBuf)>,
-    /// Whether `.dockerignore`, or else `.gitignore`, decides which files the image gets.
-    pub follows_ignore_file: bool,
+    /// Whether `.dockerignore`, or else `.gitignore`, decides which files the image gets. `None` gets a warning where it would.
+    pub follows_ignore_file: Option<bool>,
     /// Files and directories to which that file does not apply.
     pub kept: Vec<String>,
     pub packages: Packages,
@@ -107,7 +109,7 @@ impl Settings {
             build_flags: keys.list("build.flags", content::flag)?,
             programs: keys.entries("build.programs", content::program)?,
             files: keys.entries("files", content::file)?,
-            follows_ignore_file: keys.boolean("build.ignore-file")?,
+            follows_ignore_file: keys.has(IGNORE_FILE)?.then_some(keys.boolean(IGNORE_FILE)?),
             kept: keys.list("build.keep", content::kept)?,
             packages: Packages::read(&mut keys)?,
             secret_files: keys.entries("secret-files", content::secret_file)?,
@@ -184,7 +186,7 @@ impl Settings {
             )?;
         }
         let why = "requires `ignore-file = true`";
-        keys.require("build.keep", self.follows_ignore_file, why)?;
+        keys.require("build.keep", self.follows_ignore_file == Some(true), why)?;
         let mut mounts = Vec::from_iter(self.volumes.iter().map(|(_, path)| path));
         for SecretReference { name, .. } in &self.secret_files {
             let is_parent = |other: &&String| Path::new(other).starts_with(name);

@@ -141,7 +141,7 @@ fn the_builder_imports_only_lower_layers() {
         &[
             &["init", "run", "template"],
             &["site"],
-            &["server_code"],
+            &["files", "server_code"],
             &["project"],
             &["adapter"],
             &["languages"],

@@ -544,6 +544,7 @@ pub const ALLOWED: &[Rule] = &[
             "euston-api",
             "euston-machine",
             "euston-project",
+            "euston-site",
             "euston-spin",
             "fuzz-support",
         ],

@@ -1,4 +1,4 @@
-//! Lists the files of a project's directory that may go into an image.
+//! Walks a directory within the limits of an image.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -6,46 +6,47 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use euston_builder::project::FILE;
 use euston_site::names::uncompressed;
 
-use crate::common::output;
+use super::named;
+use crate::project::FILE;
 
 /// For all directories of one image. Its layers are held in memory, and each must fit into the registry.
 const BYTES_MAX: u64 = 500 << 20;
 const ENTRIES_MAX: usize = 100_000;
 /// Nodes unpack 100 levels.
 const DEPTH_MAX: usize = 64;
-/// Omitted entries that a warning names.
-const NAMED_MAX: usize = 5;
 
 /// A file or directory.
-pub(super) struct Entry {
+pub struct Entry {
     /// Relative to the listed directory.
-    pub(super) name: PathBuf,
-    pub(super) path: PathBuf,
-    pub(super) is_dir: bool,
+    pub name: PathBuf,
+    /// The listed directory, and the name.
+    pub path: PathBuf,
+    /// A link counts as its target.
+    pub is_dir: bool,
 }
 
 /// Lists directories within common limits.
 #[derive(Default)]
-pub(super) struct Lister {
+pub struct Lister {
     /// Canonical paths of files that are never listed.
-    pub(super) private: Vec<PathBuf>,
-    pub(super) warnings: Vec<String>,
+    pub private: Vec<PathBuf>,
+    /// About the entries that an image cannot have.
+    pub warnings: Vec<String>,
     bytes: u64,
     entries: usize,
 }
 
 /// Whether a name is left out of a user's directory.
-pub(super) fn is_hidden(name: &OsStr) -> bool {
+pub fn is_hidden(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
     let plain = uncompressed(&name);
     (name.starts_with('.') && name != ".well-known") || plain == FILE || plain.ends_with(".env")
 }
 
 /// The names of the entries that are files.
-pub(super) fn file_names(entries: &[Entry]) -> BTreeSet<String> {
+pub fn file_names(entries: &[Entry]) -> BTreeSet<String> {
     let files = entries.iter().filter(|entry| !entry.is_dir);
     files
         .map(|entry| entry.name.to_string_lossy().into_owned())
@@ -54,13 +55,13 @@ pub(super) fn file_names(entries: &[Entry]) -> BTreeSet<String> {
 
 impl Lister {
     /// Counts an entry of this size.
-    pub(super) fn count(&mut self, path: &Path, bytes: u64) -> anyhow::Result<()> {
+    pub fn count(&mut self, path: &Path, bytes: u64) -> anyhow::Result<()> {
         self.bytes = self.bytes.saturating_add(bytes);
         self.entries += 1;
-        let (path, size) = (path.display(), output::size(BYTES_MAX));
+        let (path, size) = (path.display(), BYTES_MAX >> 20);
         ensure!(
             self.bytes <= BYTES_MAX,
-            "with {path}, the image exceeds {size}"
+            "with {path}, the image exceeds {size} MiB"
         );
         ensure!(
             self.entries <= ENTRIES_MAX,
@@ -71,10 +72,16 @@ impl Lister {
 
     /// Everything below `dir` whose names are not `skipped`, sorted, parents first. A link counts as its target, if that
     /// is listed itself.
-    pub(super) fn list(
+    pub fn list(&mut self, dir: &Path, skipped: fn(&OsStr) -> bool) -> anyhow::Result<Vec<Entry>> {
+        self.list_if(dir, &|name| name.iter().any(skipped), |_, _| Ok(true))
+    }
+
+    /// As [`Self::list`], with paths below `dir`. `takes` also gets the path of a link's target.
+    pub(super) fn list_if(
         &mut self,
         dir: &Path,
-        skipped: fn(&OsStr) -> bool,
+        skipped: &dyn Fn(&Path) -> bool,
+        mut takes: impl FnMut(&Entry, &Path) -> anyhow::Result<bool>,
     ) -> anyhow::Result<Vec<Entry>> {
         let cannot_read = |path: &Path| format!("cannot read {}", path.display());
         let root = dir.canonicalize().with_context(|| cannot_read(dir))?;
@@ -92,10 +99,10 @@ impl Lister {
             above.push(real_parent);
             for found in found {
                 let found = found.with_context(|| cannot_read(&shown))?;
-                if skipped(&found.file_name()) {
+                let name = parent.join(found.file_name());
+                if skipped(&name) {
                     continue;
                 }
-                let name = parent.join(found.file_name());
                 let path = dir.join(&name);
                 let real = match found.file_type()?.is_symlink() {
                     true => found.path().canonicalize().ok(),
@@ -103,7 +110,7 @@ impl Lister {
                 };
                 let real = real.filter(|real| {
                     let inner = real.strip_prefix(&root);
-                    inner.is_ok_and(|inner| !inner.iter().any(skipped)) && !above.contains(real)
+                    inner.is_ok_and(|inner| !skipped(inner)) && !above.contains(real)
                 });
                 let target = real.and_then(|real| Some((real.metadata().ok()?, real)));
                 let target = target.filter(|(kind, _)| kind.is_dir() || kind.is_file());
@@ -120,9 +127,12 @@ impl Lister {
                     continue;
                 }
                 let is_dir = metadata.is_dir();
-                self.count(&path, if is_dir { 0 } else { metadata.len() })?;
-                pending.extend(is_dir.then(|| (name.clone(), real, above.clone())));
-                entries.push(Entry { name, path, is_dir });
+                let entry = Entry { name, path, is_dir };
+                if takes(&entry, real.strip_prefix(&root)?)? {
+                    self.count(&entry.path, if is_dir { 0 } else { metadata.len() })?;
+                    pending.extend(is_dir.then(|| (entry.name.clone(), real, above.clone())));
+                    entries.push(entry);
+                }
             }
         }
         self.warn(omitted);
@@ -135,11 +145,7 @@ impl Lister {
             return;
         }
         omitted.sort();
-        let named = omitted.iter().take(NAMED_MAX);
-        let mut list = Vec::from_iter(named.map(|path| format!("{path:?}"))).join(", ");
-        if omitted.len() > NAMED_MAX {
-            list += &format!(" and {} more", omitted.len() - NAMED_MAX);
-        }
+        let list = named(&omitted);
         self.warnings.push(format!(
             "the image lacks {list}: it takes only files and directories with UTF-8 names, and links to those that it takes from the same directory"
         ));
