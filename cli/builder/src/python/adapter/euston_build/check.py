@@ -6,14 +6,16 @@ from pathlib import Path
 
 from . import packages
 from .native import origin, steps
-from .requirements import STATE, resolve
+from .requirements import STATE
+from .resolution import resolve
 from .system import temporary_directory, warn
 from .toolchain import Toolchain
 
 
 def report(toolchain: Toolchain) -> None:
     """Prints the name of each package. The problems are warnings and errors, as in a build."""
-    resolved = resolve(toolchain, STATE)
+    resolution = resolve(toolchain, STATE)
+    resolved = resolution.packages
     print(*(package.name for package in resolved), sep="\n")
     unknown = []
     for package in resolved:
@@ -24,5 +26,5 @@ def report(toolchain: Toolchain) -> None:
                 warn(f"{package.name} {package.version}: the build compiles it, and needs {missing}")
         elif not packages.is_known_to_work(package):
             unknown.append(package)
-    with temporary_directory() as work:
+    with temporary_directory() as work, resolution.explained():
         packages.fetch_pure(toolchain, [(package, Path(work, package.name)) for package in unknown], STATE)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from .native import origin
-from .requirements import STATE, compile_lock, resolve, supported
+from .requirements import STATE, compile_lock, plain_request, supported
+from .resolution import resolve
 from .system import BuildError, say, temporary_directory
 from .toolchain import Toolchain
 
@@ -14,7 +15,7 @@ def write_wheels(toolchain: Toolchain, directory: Path, requirements: list[str])
     """Without requirements, takes the project's."""
     with temporary_directory() as work:
         state = Path(work) if requirements else STATE
-        packages = supported(toolchain, state, compile_lock(toolchain, state / "pylock.toml", [], requirements, [])) if requirements else resolve(toolchain, state)
+        packages = supported(toolchain, state, compile_lock(toolchain, state / "pylock.toml", plain_request(requirements))) if requirements else resolve(toolchain, state).packages
         origins = [found for package in packages if (found := origin.find(package, state))]
     if not origins:
         raise BuildError("none of the packages has a recipe or a WASI wheel")

@@ -1,7 +1,7 @@
 """Assembles .euston/build.
 
     app.wasm        the interpreter, with a snapshot of the imported application, or of only its libraries
-    files/0         the project
+    files/0         the project, and in .euston/installed what installing it adds
     shared/1        the packages
     shared/2        the adapter
     shared/python   the standard library
@@ -19,11 +19,12 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from . import packages
+from . import installation, packages
 from .component import componentize, copy_library, precompile, standard_library
 from .listing import Listing, copy
 from .project import Entry
-from .requirements import STATE, Package, compile_lock, read_toml, resolve
+from .requirements import STATE, Package, compile_lock, plain_request, read_toml
+from .resolution import resolve
 from .system import ADAPTER, link_tree, publish, remove, say, temporary_directory, warn
 from .toolchain import SPIN_SDK, Toolchain
 
@@ -40,7 +41,7 @@ def build(toolchain: Toolchain, entry: Entry, listing: Listing) -> None:
     library, entries, has_sdk = fetch(toolchain)
     variables = sorted(filter(None, os.environ.get("EUSTON_VARIABLES", "").split(",")))
     task = {"entry": asdict(entry), "variables": variables, "added_files": added_files(), "spin_sdk": has_sdk}
-    base = fingerprint([toolchain.id, task, entries], [ADAPTER / "world.wit", *adapter_files()])
+    base = fingerprint([toolchain.id, task, entries], [ADAPTER / "world.wit", *adapter_files(), *installation.files()])
     digest = fingerprint([base, listing.directories], listing.files)
     stamp = STATE / "build.json"
     previous = json.loads(stamp.read_text()) if stamp.is_file() else {}
@@ -61,14 +62,16 @@ def build(toolchain: Toolchain, entry: Entry, listing: Listing) -> None:
 
 def fetch(toolchain: Toolchain) -> tuple[Path, list[Path], bool]:
     """Returns the directories of the standard library and the packages, and whether the project requires Spin's SDK."""
-    resolved = resolve(toolchain, STATE)
+    resolution = resolve(toolchain, STATE)
+    resolved = resolution.packages
     sdk = next((package for package in resolved if package.name == "spin-sdk"), None)
     if sdk and sdk.version != SPIN_SDK:
         warn(f"the image has spin-sdk {SPIN_SDK} instead of {sdk.version}, because the adapter is built on it")
     wanted = [one for one in resolved if one is not sdk and packages.local_directory(one, STATE) != Path.cwd()]
-    library, entries = prepare(toolchain, wanted)
+    with resolution.explained():
+        library, entries = prepare(toolchain, wanted)
     if not any(package.name == "setuptools" for package in wanted) and any(map(packages.imports_pkg_resources, entries)):
-        entries += prepare(toolchain, list(compile_lock(toolchain, STATE / "pylock.setuptools.toml", [], ["setuptools<81"], []).values()))[1]
+        entries += prepare(toolchain, list(compile_lock(toolchain, STATE / "pylock.setuptools.toml", plain_request(["setuptools<81"])).values()))[1]
     # A sandbox has no time zone database of the system.
     if not any(package.name == "tzdata" for package in wanted):
         entries.append(toolchain.zones)
@@ -109,6 +112,7 @@ def snapshot(toolchain: Toolchain, task: dict[str, Any], listing: Listing, base:
 
     def run(extra: dict[str, Any]) -> dict[str, Any]:
         copy(listing, mounts[0])
+        installation.copy(mounts[0])
         return componentize(toolchain, mounts, {**task, **extra}, BUILD / "app.wasm")
 
     say("Importing the application")
@@ -137,5 +141,6 @@ def snapshot(toolchain: Toolchain, task: dict[str, Any], listing: Listing, base:
             path.unlink()
         for path in listing.files:
             shutil.copy2(path, mounts[0] / path)
+        installation.copy(mounts[0])
     (BUILD / "files" / "tmp").mkdir(exist_ok=True)
     return warnings

@@ -36,16 +36,17 @@ def dispatch(arguments: list[str]) -> None:
     mode = os.environ.get("EUSTON_MODE", "handler")
     if mode not in ("handler", "process"):
         raise BuildError(f"EUSTON_MODE is {mode!r}; expected handler or process")
-    if option == "--prepare":
-        return
-    files = listing.read() if entry else None
+    files = None if option else listing.read()
     if option == "--check":
         limit_commands(CHECK_SECONDS_MAX)
     toolchain = Toolchain()
     # These modules need the toolchain's libraries.
-    from . import check, export, image, process
+    from . import check, export, image, installation, process
 
-    if entry and files:
+    if option == "--prepare":
+        installation.prepare(toolchain)
+    elif entry and files:
+        installation.check_prepared()
         (process if mode == "process" else image).build(toolchain, entry, files)
     elif option == "--wheels":
         export.write_wheels(toolchain, Path(operands[0]), operands[1:])

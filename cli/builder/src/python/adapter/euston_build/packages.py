@@ -7,10 +7,11 @@ import json
 import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 from .native import origin, wheels
-from .requirements import Package, location
-from .system import BuildError, cache, failure, remove
+from .requirements import Package, build_constraints, location
+from .system import BuildError, PackageError, cache, failure, remove
 from .toolchain import COMPONENTIZE_PY, PYTHON, Toolchain
 
 # Packages that fall back to Python code when their extension is missing.
@@ -25,6 +26,7 @@ EXTENSION = re.compile(r".*\.(so(\.[\d.]+)?|pyd|dylib)")
 UNUSED = {".c", ".cpp", ".h", ".pxd", ".pxi", ".pyx", ".pyi", ".po"}
 # An old release has wheels only for old versions of Python. Their Python code is the same.
 WHEEL_VERSIONS = [PYTHON, "3.12", "3.10", "3.8"]
+LINUX_WHEEL = re.compile(r"-(?:cp3(\d+)-(?:cp3\d+|abi3)|py3-none)-[^/-]*manylinux[^/-]*x86_64\.whl$")
 DOWNLOADS_AT_ONCE = 4
 
 
@@ -59,7 +61,10 @@ def fetch_all(toolchain: Toolchain, targets: list[tuple[Package, Path]], state: 
     origins = {target: found for package, target in targets if (found := origin.find(package, state))}
     fetch_pure(toolchain, [(package, target) for package, target in targets if target not in origins], state)
     for target, found in origins.items():
-        wheels.install(*origin.wheel(toolchain, found), target)
+        try:
+            wheels.install(*origin.wheel(toolchain, found), target)
+        except BuildError as error:
+            raise PackageError(str(error), [found.package.name]) from None
         remove_unused(target)
 
 
@@ -67,30 +72,47 @@ def fetch_pure(toolchain: Toolchain, targets: list[tuple[Package, Path]], state:
     """Installs packages that have no WASI wheel, without their optional extensions."""
     with ThreadPoolExecutor(DOWNLOADS_AT_ONCE) as pool:
         list(pool.map(lambda pair: fetch(toolchain, pair[0], pair[1], state), targets))
-    if names := [f"{package.name} {package.version}" for package, target in targets if not reduce(package, target)]:
-        raise BuildError(
-            f"native code that is not built for WebAssembly cannot run: {', '.join(names)}\n"
-            f"  Put a wheel with the tag {wheels.TAG} into wheels/, or replace each package (or the one that requires it).\n"
-            '  If the application runs without it, remove its requirement or end that with: ; sys_platform != "wasi"'
+    if native := [package for package, target in targets if not reduce(package, target)]:
+        raise PackageError(
+            f"native code that is not built for WebAssembly cannot run: {', '.join(f'{one.name} {one.version}' for one in native)}\n"
+            f"  Put a wheel with the tag {wheels.TAG} into wheels/, or replace each package (or the one that requires it).",
+            [package.name for package in native],
         )
 
 
 def fetch(toolchain: Toolchain, package: Package, target: Path, state: Path) -> None:
-    install: list[str | Path] = ["install", "--no-deps", "--link-mode", "copy", "--target", target, *wheels.find_links()]
+    install: list[str | Path] = ["install", "--no-deps", "--link-mode", "copy", "--target", target, *wheels.find_links(), *build_constraints()]
     source = direct_source(package, state)
-    if source is None:
+    linux = ["--only-binary", ":all:", "--python-platform", "x86_64-manylinux_2_39"]
+    if source is None and package.is_frozen and (wheel := linux_wheel(package, state)):
+        source = wheel[1]
+        install += [*linux, "--python-version", wheel[0]]
+    elif source is None:
         source = f"{package.name}=={package.version}"
-        linux = ["--only-binary", ":all:", "--python-platform", "x86_64-manylinux_2_39"]
-        for version in WHEEL_VERSIONS:
+        # These wheels are not those of the project's lock.
+        for version in [] if package.is_frozen and "sdist" in package.entry else WHEEL_VERSIONS:
             if toolchain.uv([*install, source, *linux, "--python-version", version]).returncode == 0:
                 return
         if "sdist" in package.entry:
-            source = location(package.entry["sdist"], state)
-    elif source.endswith(".whl"):
+            source = verified(package, package.entry["sdist"], state)
+    elif source.partition("#")[0].endswith(".whl"):
         install += ["--python-version", PYTHON]
     result = toolchain.uv([*install, f"{package.name} @ {source}" if "://" in source else source])
     if result.returncode != 0:
-        raise failure(f"cannot install {package.name} {package.version}; if it has native code, it cannot run", result)
+        raise PackageError(str(failure(f"cannot install {package.name} {package.version}; if it has native code, it cannot run", result)), [package.name])
+
+
+def verified(package: Package, file: dict[str, Any], state: Path) -> str:
+    """The URL of a file. uv compares the file with the hash that the project's lock has for it."""
+    sha256 = file.get("hashes", {}).get("sha256")
+    return location(file, state) + (f"#sha256={sha256}" if sha256 and package.is_frozen else "")
+
+
+def linux_wheel(package: Package, state: Path) -> tuple[str, str] | None:
+    """The version of Python and the URL of the newest wheel for x86-64 Linux."""
+    matches = ((LINUX_WHEEL.search(location(wheel, state)), wheel) for wheel in package.entry.get("wheels", []))
+    found = [(int(match[1] or PYTHON.partition(".")[2]), verified(package, wheel, state)) for match, wheel in matches if match]
+    return (f"3.{max(max(found)[0], 8)}", max(found)[1]) if found else None
 
 
 def direct_source(package: Package, state: Path) -> str | None:
@@ -103,8 +125,7 @@ def direct_source(package: Package, state: Path) -> str | None:
         return f"{vcs['type']}+{vcs['url']}@{vcs['commit-id']}{inner}"
     if archive := entry.get("archive"):
         return location(archive, state)
-    urls = (location(wheel, state) for wheel in entry.get("wheels", []))
-    return next((url for url in urls if url.endswith("-none-any.whl")), None)
+    return next((verified(package, wheel, state) for wheel in entry.get("wheels", []) if location(wheel, state).endswith("-none-any.whl")), None)
 
 
 def reduce(package: Package, root: Path) -> bool:

@@ -9,7 +9,7 @@ import shutil
 from dataclasses import asdict
 from pathlib import Path
 
-from . import corrections, image
+from . import corrections, image, installation
 from .component import componentize, copy_library
 from .image import BUILD, fingerprint
 from .listing import Listing, copy
@@ -24,7 +24,7 @@ SNAPSHOTS_KEPT = 16
 def build(toolchain: Toolchain, entry: Entry, listing: Listing) -> None:
     library, packages = fetch(toolchain)
     settings = {**asdict(entry), "is_worker": os.environ.get("EUSTON_WORKER") == "1"}
-    state = {"snapshot": identify(toolchain, packages), "project": fingerprint([settings, listing.directories], listing.files)}
+    state = {"snapshot": identify(toolchain, packages), "project": fingerprint([settings, listing.directories], [*listing.files, *installation.files()])}
     stamp = STATE / "build.json"
     previous = json.loads(stamp.read_text()) if stamp.is_file() and (BUILD / "app.wasm").is_file() else {}
     if previous == state:
@@ -38,6 +38,7 @@ def build(toolchain: Toolchain, entry: Entry, listing: Listing) -> None:
         for directory in packages:
             link_tree(directory, BUILD / "shared" / "1")
     copy(listing, BUILD / "files" / "0")
+    installation.copy(BUILD / "files" / "0")
     (BUILD / "files" / "tmp").mkdir(exist_ok=True)
     (BUILD / "files" / "euston-python.json").write_text(json.dumps(settings))
     stamp.write_text(json.dumps(state))

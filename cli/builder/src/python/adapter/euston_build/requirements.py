@@ -1,4 +1,4 @@
-"""Resolves the project's dependencies for CPython on WASI, whatever the host runs."""
+"""Resolves requirements with uv for CPython on WASI, whatever the host runs."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import hashlib
 import json
 import os
 import re
-from dataclasses import dataclass
-from fnmatch import fnmatch
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -16,10 +16,11 @@ from packaging.markers import Marker
 from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
+from . import choices
 from .mirror import without_credentials
 from .native import recipes, wheels
 from .project import with_included
-from .system import BuildError, failure, say, warn
+from .system import BuildError, PackageError, cached, failure, say, warn
 from .toolchain import PYTHON, Toolchain
 
 # Servers, their accelerators and development tools. Most are native, and a sandbox has no use for any.
@@ -44,6 +45,10 @@ MARKERS = {
 }
 
 STATE = Path(".euston", "python-state")
+# The name of each file that `list_option` writes.
+LIST = "euston-list.txt"
+UV_LISTS = {"--overrides": "UV_OVERRIDE", "--build-constraints": "UV_BUILD_CONSTRAINT"}
+UNBUILT = re.compile(r"Failed to (?:download and )?build\s+`([\w.-]+)")
 
 
 @dataclass(frozen=True)
@@ -52,6 +57,25 @@ class Package:
     version: str
     # Its entry in pylock.toml (PEP 751).
     entry: dict[str, Any]
+    # Whether the project's lock names its files.
+    is_frozen: bool = False
+
+
+@dataclass(frozen=True)
+class Request:
+    """The inputs of one resolution."""
+
+    files: list[Path] = field(default_factory=list)
+    lines: list[str] = field(default_factory=list)
+    # Other files that affect the result.
+    also_reads: list[Path] = field(default_factory=list)
+    pins: list[str] = field(default_factory=list)
+    excludes: list[str] = field(default_factory=list)
+    overrides: list[str] = field(default_factory=list)
+    # The text of a pylock.toml, whose versions stay unless they conflict.
+    preferred: str = ""
+    options: list[str] = field(default_factory=list)
+    markers: dict[str, str] = field(default_factory=lambda: MARKERS)
 
 
 def read_toml(path: Path) -> dict[str, Any]:
@@ -63,33 +87,6 @@ def read_toml(path: Path) -> dict[str, Any]:
         raise BuildError(f"cannot read {path}: {error}") from None
 
 
-def resolve(toolchain: Toolchain, state: Path) -> list[Package]:
-    """Keeps the versions of the previous build for as long as the requirements allow them."""
-    state.mkdir(parents=True, exist_ok=True)
-    own, pins, files = [], [], []
-    pyproject = read_toml(Path("pyproject.toml"))
-    if Path("requirements.txt").is_file():
-        files = [Path("requirements.txt")]
-    else:
-        pins = locked_versions([read_toml(uv_lock(Path.cwd())), read_toml(Path("poetry.lock"))])
-        if "dependencies" in {*pyproject.get("project", ()), *pyproject.get("project", {}).get("dynamic", ())}:
-            files = [Path("pyproject.toml")]
-        else:
-            own = poetry_requirements(pyproject.get("tool", {}).get("poetry", {}).get("dependencies", {}))
-
-    return supported(toolchain, state, compile_lock(toolchain, state / "pylock.toml", files, own, pins))
-
-
-def uv_lock(project: Path) -> Path:
-    """A member of a workspace has its lock in the workspace's root."""
-    for root in () if (project / "uv.lock").is_file() else project.parents:
-        if (root / "uv.lock").is_file():
-            members = read_toml(root / "pyproject.toml").get("tool", {}).get("uv", {}).get("workspace", {}).get("members", [])
-            if any(fnmatch(project.relative_to(root).as_posix(), os.path.normpath(member)) for member in members):
-                return root / "uv.lock"
-    return project / "uv.lock"
-
-
 def supported(toolchain: Toolchain, state: Path, packages: dict[str, Package]) -> list[Package]:
     """Applies recipes/versions.toml."""
     rules = recipes.read("versions")
@@ -97,7 +94,7 @@ def supported(toolchain: Toolchain, state: Path, packages: dict[str, Package]) -
     before = {name: one.version for name, one in packages.items() if one.version and not any(wheels.fits(file, name, one.version) for file in supplied)}
 
     def add(name: str, specifier: str) -> dict[str, Package]:
-        return compile_lock(toolchain, state / f"pylock.{name}.toml", [], [name + specifier], [])
+        return compile_lock(toolchain, state / f"pylock.{name}.toml", plain_request([name + specifier], exempt=name))
 
     for rule in rules["raise"]:
         for name in rule["packages"]:
@@ -107,7 +104,8 @@ def supported(toolchain: Toolchain, state: Path, packages: dict[str, Package]) -
                 warn(f"{name} {before[name]} is too old for Python {PYTHON} on WASI, so the image has {added[name].version}; require that version or a later one")
     for name, rule in rules["companions"].items():
         if name in packages:
-            packages = {one: package for one, package in packages.items() if one != rule["removes"]} | add(rule["adds"], f"=={packages[name].version}")
+            added = {} if rule["adds"] in choices.read().omit else add(rule["adds"], f"=={packages[name].version}")
+            packages = {one: package for one, package in packages.items() if one != rule["removes"]} | added
     return list(packages.values())
 
 
@@ -116,66 +114,78 @@ def location(file: dict[str, str], state: Path) -> str:
     return file.get("url") or (state / file["path"]).resolve().as_uri()
 
 
-def compile_lock(toolchain: Toolchain, lock: Path, files: list[Path], own: list[str], pins: list[str]) -> dict[str, Package]:
-    texts = [path.read_bytes().hex() for file in files for path in with_included(file, set())]
+def is_current(output: Path, inputs: list[object]) -> bool:
+    stamp = output.with_suffix(".sha256")
+    if output.is_file() and stamp.is_file() and stamp.read_text() == digest(inputs):
+        return True
+    output.parent.mkdir(parents=True, exist_ok=True)
+    stamp.unlink(missing_ok=True)
+    return False
+
+
+def mark_current(output: Path, inputs: list[object]) -> None:
+    output.with_suffix(".sha256").write_text(digest(inputs))
+
+
+def digest(inputs: list[object]) -> str:
+    return hashlib.sha256(json.dumps(inputs, default=str).encode()).hexdigest()
+
+
+def list_option(option: str, lines: Sequence[str]) -> list[str | Path]:
+    """The arguments that give uv a file with these lines. They replace its variable for the option, so they repeat its files."""
+    if not lines:
+        return []
+    text = "".join(f"{line}\n" for line in lines)
+    file = cached(f"lists/{digest([text])[:20]}", lambda target: write_text(target / LIST, text)) / LIST
+    files: list[str | Path] = [file, *os.environ.get(UV_LISTS.get(option, ""), "").split()]
+    return [word for one in files for word in (option, one) if word]
+
+
+def write_text(path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text, encoding="utf-8")
+
+
+def build_constraints() -> list[str | Path]:
+    return list_option("--build-constraints", choices.read().build_constraints)
+
+
+def compile_command(toolchain: Toolchain, request: Request) -> tuple[list[str | Path], list[object]]:
+    """Returns the arguments of `uv pip`, and all that their result depends on."""
+    command: list[str | Path] = ["compile", *request.files, *wheels.find_links(), *request.options, *build_constraints()]
+    for option, lines in (("--excludes", request.excludes), ("--constraints", request.pins), ("--overrides", request.overrides), ("", request.lines)):
+        command += list_option(option, lines)
+    # uv knows no WASI. It resolves for all platforms, and `select` evaluates the markers.
+    command += ["--universal", "--python-version", PYTHON]
+    texts = [path.read_bytes().hex() for file in [*request.files, *request.also_reads] for path in with_included(file, set())]
     # The lock has the URLs of the index that resolved it. A password may change without them.
     indexes = [without_credentials(toolchain.mirror.settings.get(key, "")) for key in ("index-url", "extra-index-url")]
-    digest = hashlib.sha256(json.dumps([toolchain.id, indexes, texts, own, pins, LEFT_OUT, *map(str, wheels.supplied())]).encode()).hexdigest()
-    stamp = lock.with_suffix(".sha256")
-    if not (lock.is_file() and stamp.is_file() and stamp.read_text() == digest):
-        say(f"Resolving {own[0] if len(own) == 1 else 'the dependencies'}")
-        stamp.unlink(missing_ok=True)
-        command: list[str | Path] = ["compile", *files, *wheels.find_links()]
-        for option, lines in (("--excludes", LEFT_OUT), ("--constraints", pins), ("", own)):
-            path = lock.with_name(f"{option.strip('-') or 'added'}.txt")
-            path.write_text("".join(f"{line}\n" for line in lines))
-            command += [option, path] if option else [path]
-        # uv knows no WASI. It resolves for all platforms, and `select` evaluates the markers.
-        result = toolchain.uv([*command, "--universal", "--python-version", PYTHON, "--output-file", lock])
+    return command, [toolchain.id, indexes, texts, asdict(request), choices.read().override, wheels.supplied()]
+
+
+def compile_lock(toolchain: Toolchain, lock: Path, request: Request) -> dict[str, Package]:
+    """Keeps the versions of the previous result for as long as the request allows them."""
+    command, inputs = compile_command(toolchain, request)
+    if not is_current(lock, inputs):
+        say(f"Resolving {request.lines[0] if len(request.lines) == 1 and not request.also_reads else 'the dependencies'}")
+        if request.preferred:
+            write_text(lock, request.preferred)
+        result = toolchain.uv([*command, "--output-file", lock])
         if result.returncode != 0:
-            raise failure(f"cannot resolve the dependencies for Python {PYTHON}", result)
-        stamp.write_text(digest)
-    return select(read_toml(lock))
+            error = failure(f"cannot resolve the dependencies for Python {PYTHON}", result)
+            raise PackageError(str(error), UNBUILT.findall(result.stderr)[:1])
+        mark_current(lock, inputs)
+    return select(read_toml(lock), request.markers)
 
 
-def select(lock: dict[str, Any]) -> dict[str, Package]:
+def plain_request(lines: list[str], exempt: str = "") -> Request:
+    """A request with the choices of euston.toml, except for the override of `exempt`."""
+    chosen = choices.read()
+    return Request(lines=lines, excludes=[*LEFT_OUT, *chosen.omit], overrides=[line for line in chosen.override if choices.name_of(line) != exempt])
+
+
+def select(lock: dict[str, Any], markers: dict[str, str] = MARKERS) -> dict[str, Package]:
     """The packages of a lock file that apply to WASI."""
-    entries = [one for one in lock.get("packages", []) if "marker" not in one or Marker(one["marker"]).evaluate(MARKERS)]
+    entries = [one for one in lock.get("packages", []) if "marker" not in one or Marker(one["marker"]).evaluate(markers)]
     packages = [Package(canonicalize_name(one["name"]), one.get("version", ""), one) for one in entries]
     return {package.name: package for package in packages}
-
-
-def locked_versions(locks: list[dict[str, Any]]) -> list[str]:
-    """Constraints from the lock files of uv and Poetry. A package with several versions gets none."""
-    versions: dict[str, set[str]] = {}
-    for entry in (entry for lock in locks for entry in lock.get("package", [])):
-        if "version" in entry:
-            versions.setdefault(entry["name"], set()).add(entry["version"])
-    return [f"{name}=={found.pop()}" for name, found in sorted(versions.items()) if len(found) == 1]
-
-
-def poetry_requirements(table: dict[str, Any]) -> list[str]:
-    """Translates [tool.poetry.dependencies]."""
-    lines = []
-    for name, value in table.items():
-        options = {"version": value} if isinstance(value, str) else value
-        if not isinstance(options, dict) or "version" not in options:
-            raise BuildError(f"pyproject.toml: {name} has no single version; export a requirements.txt with Poetry")
-        if name != "python" and not options.get("optional"):
-            extras = f"[{','.join(options['extras'])}]" if options.get("extras") else ""
-            marker = f"; {options['markers']}" if "markers" in options else ""
-            specifiers = ",".join(poetry_specifier(part.strip()) for part in options["version"].split(","))
-            lines.append(f"{name}{extras}{specifiers}{marker}")
-    return lines
-
-
-def poetry_specifier(text: str) -> str:
-    if text == "*":
-        return ""
-    found = re.fullmatch(r"([\^~])\s*((\d+(?:\.\d+)*).*)", text)
-    if not found:
-        return f"=={text}" if text[:1].isdigit() else text
-    numbers = [int(number) for number in found[3].split(".")]
-    last = len(numbers) - 1
-    fixed = min(1, last) if found[1] == "~" else next((at for at, number in enumerate(numbers) if number), last)
-    return f">={found[2]},<{'.'.join(map(str, [*numbers[:fixed], numbers[fixed] + 1]))}"

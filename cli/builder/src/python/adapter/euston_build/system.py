@@ -19,6 +19,14 @@ class BuildError(Exception):
     """A failure whose message tells the user what to do."""
 
 
+class PackageError(BuildError):
+    """A failure that omitting the packages of `names` would avoid."""
+
+    def __init__(self, message: str, names: Sequence[str]) -> None:
+        super().__init__(message)
+        self.names = names
+
+
 def say(message: str) -> None:
     print(message, file=sys.stderr, flush=True)
 

@@ -39,13 +39,15 @@ class Toolchain:
 
     def uv(self, arguments: Sequence[str | Path], cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
         """Runs `uv pip`. If that fails, uses what uv has cached of the index, however old it is."""
-        env = {"UV_CACHE_DIR": os.environ.get("UV_CACHE_DIR") or str(cache() / "uv"), **self.mirror.uv_env}
-        command: list[str | Path] = [self.tools / "bin" / "uv", "pip", *arguments, "--quiet", "--no-python-downloads", "--python", sys.executable]
-        result = attempt(command, env, cwd)
-        if result.returncode != 0 and (offline := attempt([*command, "--offline"], env, cwd)).returncode == 0:
+        result = self.uv_once(["pip", *arguments], cwd)
+        if result.returncode != 0 and (offline := self.uv_once(["pip", *arguments, "--offline"], cwd)).returncode == 0:
             warn(str(failure("using the cached copy of the package index, because uv reported", result)))
             return offline
         return result
+
+    def uv_once(self, arguments: Sequence[str | Path], cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
+        env = {"UV_CACHE_DIR": os.environ.get("UV_CACHE_DIR") or str(cache() / "uv"), **self.mirror.uv_env}
+        return attempt([self.tools / "bin" / "uv", *arguments, "--quiet", "--no-python-downloads", "--python", sys.executable], env, cwd)
 
 
 def install(target: Path) -> None:

@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from . import phase, survey, warmup
+from . import installed, phase, survey, warmup
 from .application import Application, EntryError
 from .extension import extension
 from .inputs import Inputs
@@ -61,6 +61,8 @@ class Snapshot:
             self.before_imports.rewind()
             self.application = Application(self.application.module, self.application.attribute)
             self.defaults = DEFAULTS
+        if not self.application.server:
+            installed.activate()
         for name, value in self.defaults.items():
             os.environ.setdefault(name, value)
         sys.argv[:] = sys.argv or [self.application.module]
@@ -113,7 +115,11 @@ def load(task: dict[str, Any], snapshot: Snapshot) -> Report:
     compile_tree(PROJECT)
     compile_tree(ADAPTER)
     root, directory = PROJECT / task["entry"]["root"], PROJECT / task["entry"]["directory"]
-    sys.path[:] = dict.fromkeys(map(str, [root, PROJECT, LIBRARY, PACKAGES, ADAPTER, directory]))
+    sys.path[:] = dict.fromkeys(map(str, [root, PROJECT, LIBRARY, PACKAGES, ADAPTER]))
+    # Packages must not import the project into their own snapshot, so `resume` then does this.
+    if "preload" not in task:
+        installed.activate()
+    sys.path[:] = dict.fromkeys([*sys.path, str(directory)])
     importlib.invalidate_caches()
     os.chdir(PROJECT)
     os.environ.clear()
@@ -163,7 +169,7 @@ def load_packages(names: list[str], inputs: Inputs) -> Report:
     # The project must not get into the snapshot, but its modules still hide those of the same name.
     path = sys.path[:]
     own = {module.name for module in pkgutil.iter_modules(path[: path.index(str(LIBRARY))])}
-    sys.path[:] = map(str, [LIBRARY, PACKAGES, ADAPTER])
+    sys.path[:] = map(str, [LIBRARY, PACKAGES, ADAPTER, *filter(os.path.isdir, [installed.SITE])])
     excluded: tuple[str, ...] = ()
     # Parents come first, so that the modules of an excluded package are not tried.
     parts = [name.split(".") for name in names if name.partition(".")[0] not in own]

@@ -19,7 +19,7 @@ export EUSTON_CACHE="${EUSTON_CACHE:-$root/target/tools/frameworks/python/cache}
 unset PYTHONDONTWRITEBYTECODE
 export PYTHONPYCACHEPREFIX="$venv/bytecode" PYTHONPATH="$adapter"
 cd "$adapter"
-"$venv/bin/mypy" --config-file tests/mypy.ini --cache-dir "$venv/mypy" build.py euston euston_build euston_guest tests/conftest.py tests/test_toolchain.py "$root/cli/builder/src/python/template/src"
+"$venv/bin/mypy" --config-file tests/mypy.ini --cache-dir "$venv/mypy" build.py euston euston_build euston_guest tests/conftest.py tests/test_packages.py tests/test_project.py tests/test_toolchain.py "$root/cli/builder/src/python/template/src"
 "$venv/bin/pytest" --quiet -p no:cacheprovider --basetemp "$venv/tmp" tests
 cd "$root/cli/builder/src/python/template"
 # `euston new` adds the migrations.

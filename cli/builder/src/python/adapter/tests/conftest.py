@@ -22,17 +22,21 @@ class Index(ThreadingHTTPServer):
         self.url = f"http://user:p%40ss@127.0.0.1:{self.server_port}/simple"
         self.files: dict[str, bytes] = {}
 
-    def add(self, name: str, code: str = "", metadata: str = "") -> str:
-        """Publishes a wheel of version 1, and returns its line for a lock file."""
-        content, path = io.BytesIO(), f"/{name}-1-py3-none-any.whl"
+    def add(self, name: str, code: str = "", metadata: str = "", version: str = "1", native: bool = False) -> str:
+        """Publishes a wheel, and returns its line for a lock file."""
+        tag = "cp39-abi3-manylinux_2_17_x86_64" if native else "py3-none-any"
+        content, path, info = io.BytesIO(), f"/{name}-{version}-{tag}.whl", f"{name}-{version}.dist-info"
         with zipfile.ZipFile(content, "w") as wheel:
             wheel.writestr(f"{name}.py", code)
-            wheel.writestr(f"{name}-1.dist-info/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: 1\n{metadata}")
-            wheel.writestr(f"{name}-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
-            wheel.writestr(f"{name}-1.dist-info/RECORD", "")
+            if native:
+                wheel.writestr("_core.abi3.so", "")
+            wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{metadata}")
+            wheel.writestr(f"{info}/WHEEL", f"Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: {tag}\n")
+            wheel.writestr(f"{info}/RECORD", "")
         digest = hashlib.sha256(content.getvalue()).hexdigest()
-        self.files |= {path: content.getvalue(), f"/simple/{name}/": f'<a href="{path}#sha256={digest}">{path[1:]}</a>'.encode()}
-        return f"{name}==1 --hash=sha256:{digest}\n"
+        links = [link for link in self.files.get(f"/simple/{name}/", b"").splitlines() if path.encode() not in link]
+        self.files |= {path: content.getvalue(), f"/simple/{name}/": b"\n".join([*links, f'<a href="{path}#sha256={digest}">{path[1:]}</a>'.encode()])}
+        return f"{name}=={version} --hash=sha256:{digest}\n"
 
     def stop(self) -> None:
         self.shutdown()
@@ -55,12 +59,15 @@ class Handler(BaseHTTPRequestHandler):
 
     do_HEAD = do_GET
 
+    def log_message(self, format: str, *args: object) -> None:
+        """Tests read the standard error."""
+
 
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The working directory is `project` in it."""
     for name in list(os.environ):
-        if name.startswith(("PIP_", "UV_", "XDG_", "SSL_", "NETRC")):
+        if name.startswith(("PIP_", "UV_", "XDG_", "SSL_", "NETRC", "EUSTON_PACKAGES")):
             monkeypatch.delenv(name)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("EUSTON_CACHE", str(tmp_path / "cache"))

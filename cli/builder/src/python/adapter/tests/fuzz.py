@@ -7,6 +7,9 @@ import struct
 import sys
 
 from euston import _columns, _sql
+from euston_build import choices, graph
+from euston_build.requirements import MARKERS
+from euston_build.system import BuildError
 from euston_guest import wal
 from euston_guest.process import certificates, ciphers, command_line, headers
 
@@ -17,6 +20,9 @@ def check(data: bytes) -> None:
         certificates.describe(data)
     with contextlib.suppress(ValueError):
         assert set(ciphers.select(text)) <= ciphers.SUITES.keys()
+    with contextlib.suppress(BuildError):
+        choices.parse(text)
+    assert all(chain[-1] == name for name, chain in graph.parse(text, MARKERS).chains().items())
     # A fuzzer would not find the header's checksum.
     header = data[:24].ljust(24)
     log = header + struct.pack(">II", *wal.checksum("<", header, [0, 0])) + data[24:]
@@ -38,7 +44,7 @@ def check(data: bytes) -> None:
 if __name__ == "__main__":
     import atheris
 
-    for module in (_columns, _sql, certificates, ciphers, command_line, headers, wal):
+    for module in (_columns, _sql, certificates, choices, ciphers, command_line, graph, headers, wal):
         for function in vars(module).values():
             if hasattr(function := getattr(function, "__wrapped__", function), "__code__"):
                 atheris.instrument_func(function)

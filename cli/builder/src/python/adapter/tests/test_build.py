@@ -4,7 +4,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from euston_build import listing, packages, requirements
+from euston_build import listing, manifest, packages, requirements
 from euston_build.project import Entry, parse_entry, with_included
 from euston_build.system import ADAPTER, BuildError
 
@@ -76,7 +76,7 @@ def test_a_build_needs_a_valid_list_of_files(home, text):
     ],
 )
 def test_poetry_constraints_keep_their_meaning(value, expected):
-    assert requirements.poetry_requirements({"python": "^3.9", "x": value, "y": {"version": "1", "optional": True}}) == [expected]
+    assert manifest.poetry_requirements({"python": "^3.9", "x": value, "y": {"version": "1", "optional": True}}) == [expected]
 
 
 def test_markers_are_evaluated_for_wasi():

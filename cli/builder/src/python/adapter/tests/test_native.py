@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from conftest import Index
-from euston_build import check, packages, requirements
+from euston_build import check, manifest, packages, requirements, resolution
 from euston_build.native import conda, recipes, steps, wheels
 from euston_build.system import BuildError
 from euston_build.toolchain import Toolchain
@@ -35,7 +35,7 @@ def supply(name: str, version: str = "1", content: str = LIBRARY, tag: str = whe
 
 def resolve(tools: Toolchain, text: str) -> list[requirements.Package]:
     write(Path("requirements.txt"), text)
-    return requirements.resolve(tools, requirements.STATE)
+    return resolution.resolve(tools, requirements.STATE).packages
 
 
 @pytest.mark.parametrize("requirement", ["bcrypt", f"./wheels/bcrypt-3.0-{wheels.TAG}.whl"])
@@ -96,7 +96,7 @@ def test_only_an_unconditional_import_of_pkg_resources_needs_setuptools(tmp_path
 def test_a_member_of_a_workspace_uses_its_lock(tmp_path: Path) -> None:
     write(tmp_path / "uv.lock", "")
     write(tmp_path / "pyproject.toml", "tool.uv.workspace.members = ['apps/*']")
-    assert [requirements.uv_lock(tmp_path / name).is_file() for name in ("apps/shop", "other")] == [True, False]
+    assert [manifest.uv_lock(tmp_path / name).is_file() for name in ("apps/shop", "other")] == [True, False]
 
 
 @pytest.mark.parametrize("recipe", recipes.for_packages(), ids=lambda recipe: recipe.name)

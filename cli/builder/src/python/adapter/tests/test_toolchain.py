@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from conftest import Index
-from euston_build import image, mirror, packages, requirements, toolchain
+from euston_build import image, mirror, packages, resolution, toolchain
 from euston_build.download import download
 from euston_build.system import ADAPTER, BuildError, cache
 from euston_build.toolchain import Toolchain
@@ -77,7 +77,7 @@ def test_one_setting_selects_the_mirror_for_tools_and_packages(installed: Toolch
 
     require(index, "library", "mirrored")
     tools = configured(installed)
-    (package,) = requirements.resolve(tools, home)
+    (package,) = resolution.resolve(tools, home).packages
     packages.fetch(tools, package, home / "target", home)
     assert (home / "target/library.py").read_text() == "mirrored"
 
@@ -135,23 +135,23 @@ def test_a_second_project_resolves_without_the_index(installed: Toolchain, home:
     write(home / ".pip/pip.conf", PIP_CONF.format(index.url))
     require(index, "library")
     tools = configured(installed)
-    first = requirements.resolve(tools, home)
+    first = resolution.resolve(tools, home).packages
     index.stop()
     capsys.readouterr()
-    assert requirements.resolve(tools, home) == first
+    assert resolution.resolve(tools, home).packages == first
     assert capsys.readouterr().err == ""
-    assert requirements.resolve(tools, home / "project") == first
+    assert resolution.resolve(tools, home / "project").packages == first
     assert "using the cached copy" in capsys.readouterr().err
     write(Path("requirements.txt"), "other")
     with pytest.raises(BuildError, match="cannot resolve"):
-        requirements.resolve(tools, home)
+        resolution.resolve(tools, home)
 
 
 def test_a_new_mirror_replaces_the_urls_of_the_old_one(installed: Toolchain, home: Path, index: Index, monkeypatch: pytest.MonkeyPatch) -> None:
     require(index, "library")
     for host in ("127.0.0.1", "localhost"):
         monkeypatch.setenv("PIP_INDEX_URL", index.url.replace("127.0.0.1", host))
-        (package,) = requirements.resolve(configured(installed), home)
+        (package,) = resolution.resolve(configured(installed), home).packages
         assert host in package.entry["wheels"][0]["url"]
 
 

@@ -9,7 +9,7 @@ import zlib
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from .. import phase
+from .. import installed, phase
 from ..survey import caller, importing_package
 from .spy import spy_on
 
@@ -65,6 +65,11 @@ class Files:
         for directory in () if importing_package() else path or sys.path:
             if f"{directory}/".startswith(phase.PROJECT):
                 self.note(f"{directory}/{name.rpartition('.')[2]}.py", is_read=False)
+
+    def find_distributions(self, context: Any = None) -> tuple[()]:
+        """As the last finder, this sees the searches for metadata that an installed project could answer."""
+        self.note(installed.SITE if getattr(context, "name", None) else installed.PLUGINS, is_read=False)
+        return ()
 
 
 def state_of(path: str, is_read: bool) -> object:

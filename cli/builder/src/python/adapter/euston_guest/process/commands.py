@@ -13,6 +13,7 @@ import warnings
 from types import ModuleType
 from typing import Any
 
+from .. import installed
 from .command_line import Run, Serve, parse
 from .libraries import unload_hidden
 from .serving import serve
@@ -27,7 +28,9 @@ def run(words: list[str]) -> None:
         entry = json.load(file)
     root, directory = (os.path.normpath(f"{PROJECT}/{entry[key]}") for key in ("root", "directory"))
     added = [os.path.abspath(path) for path in os.environ.get("PYTHONPATH", "").split(":") if path]
-    sys.path[:] = dict.fromkeys([root, PROJECT, *added, *sys.path, directory])
+    sys.path[:] = dict.fromkeys([root, PROJECT, *added, *sys.path])
+    installed.activate()
+    sys.path[:] = dict.fromkeys([*sys.path, directory])
     unload_hidden([root, PROJECT, *added])
     sys.argv[:] = words or [entry["module"]]
     if words:
@@ -77,6 +80,9 @@ def execute(command: Run) -> None:
     else:
         for script in importlib.metadata.entry_points(group="console_scripts", name=os.path.basename(command.target)):
             sys.exit(script.load()())
+        if is_script(path := f"{installed.SITE}/bin/{os.path.basename(command.target)}"):
+            run_script(path, scope)
+            return
         print(f"{command.target}: command not found. This image runs python, the project's Python files and its packages' commands; it has no shell", file=sys.stderr)
         sys.exit(NOT_FOUND)
 

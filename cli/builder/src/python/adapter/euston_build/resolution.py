@@ -1,0 +1,191 @@
+"""Resolves the project's dependencies, and reports what the image does not get."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from packaging.requirements import InvalidRequirement
+from packaging.specifiers import SpecifierSet
+
+from . import choices, frozen, graph, manifest, plan
+from .choices import TABLE, Choices
+from .graph import Graph
+from .manifest import Manifest
+from .native import origin, recipes
+from .requirements import LEFT_OUT, Package, Request, compile_command, compile_lock, is_current, mark_current, read_toml, select, supported, write_text
+from .system import BuildError, PackageError, cached, failure, say, warn
+from .toolchain import PYTHON, Toolchain
+
+# Native packages, and the packages that work without them.
+ACCELERATORS = {
+    "hiredis": {"redis"},
+    "brotli": {"aiohttp", "httpx", "urllib3", "whitenoise"},
+}
+# An application needs this one to run, unlike the servers and tools that are left out with it.
+GREENLET = "greenlet"
+# An override of these is meant for the builds of source packages, whose requirements uv does not report.
+BUILD_TOOLS = set("cython flit-core hatch-vcs hatchling pbr pdm-backend poetry-core setuptools setuptools-scm uv-build wheel".split())
+CHANGES_SHOWN_MAX = 5
+
+
+@dataclass(frozen=True)
+class Resolution:
+    packages: list[Package]
+    # See `Graph.chains`.
+    chains: dict[str, list[str]]
+
+    @contextlib.contextmanager
+    def explained(self) -> Iterator[None]:
+        """Adds to an error what requires its packages, and how to omit them."""
+        try:
+            yield
+        except PackageError as error:
+            lines = [f"{graph.describe(self.chains[name])}." for name in error.names if name in self.chains]
+            if error.names and "/setuptools/" in str(error):
+                lines.append(f'If its build needs an older setuptools, add a limit such as "setuptools<70" to `override` under {TABLE}.')
+            if error.names:
+                them = "it" if len(error.names) == 1 else "them"
+                lines.append(f"If the application runs without {them}, write under {TABLE}: {choices.read().omit_line(error.names)}")
+            raise BuildError("\n  ".join([str(error), *lines])) from None
+
+
+def resolve(toolchain: Toolchain, state: Path) -> Resolution:
+    project, chosen = manifest.read(), choices.read()
+    try:
+        with Resolution([], {}).explained():
+            packages, request = choose(toolchain, state, project, chosen)
+    except BuildError:
+        # The difference may be the cause.
+        compare(toolchain, state / "compared", project, chosen, None)
+        raise
+    compare(toolchain, state / "compared", project, chosen, packages)
+    if any(package.is_frozen for package in packages.values()):
+        packages = frozen.from_mirror(toolchain, state, packages)
+        check_lock(project)
+        found = graph.parse(frozen.export(toolchain, project.locks[0], state / "locked.txt").read_text(encoding="utf-8"), request.markers)
+    else:
+        found = survey(toolchain, state, request, packages)
+    chains = found.chains(request.excludes)
+    dropped = [name for name in ACCELERATORS if name in packages and is_optional(packages[name], found, state)]
+    result = supported(toolchain, state, {name: package for name, package in packages.items() if name not in dropped})
+    report_left_out([name for name in chains if (name in LEFT_OUT or name in dropped) and name not in chosen.omit], chains, chosen)
+    report_unmatched({*found.parents, *found.others, *(package.name for package in result)}, project, chosen)
+    return Resolution(result, chains)
+
+
+def choose(toolchain: Toolchain, state: Path, project: Manifest, chosen: Choices) -> tuple[dict[str, Package], Request]:
+    request = plan.request(project, chosen)
+    if chosen.installs_project and (lock := project.lock) and lock.name == "uv.lock":
+        exported = frozen.export(toolchain, lock, state / "pylock.frozen.toml", [name for name in request.excludes if name != project.name])
+        table = read_toml(exported)
+        packages = select(table, request.markers)
+        if SpecifierSet(table.get("requires-python", "")).contains(PYTHON) and not chosen.overridden & packages.keys():
+            return {name: replace(package, is_frozen=True) for name, package in packages.items()}, request
+        # As `uv lock` would after a change of the project. A preference with an index would not apply to a mirror.
+        preferred = re.sub(r"^index = .*\n", "", exported.read_text(encoding="utf-8"), flags=re.MULTILINE)
+        request = replace(request, pins=[pin for pin in request.pins if " @ " in pin], preferred=preferred)
+    if not (request.files or request.lines or request.options):
+        return {}, request
+    return compile_lock(toolchain, state / "pylock.toml", request), request
+
+
+def survey(toolchain: Toolchain, state: Path, request: Request, packages: dict[str, Package]) -> Graph:
+    """Resolves again with an empty package in place of each excluded one, to learn what requires those."""
+    output = state / "required.txt"
+    if not (request.files or request.lines or request.options):
+        return Graph()
+    inputs = [*compile_command(toolchain, request)[1], [(package.name, package.version) for package in packages.values()]]
+    if not is_current(output, inputs):
+        # An override loses the markers of a requirement, and SQLAlchemy requires greenlet only on other machines.
+        exact = [name for name in request.excludes if name != GREENLET]
+        for replaced, options in ((exact, ["--offline"]), (exact, []), (request.excludes, ["--offline"])):
+            write_text(output, "".join(f"{package.name}=={package.version}\n" for package in packages.values() if package.version))
+            pins = [pin for pin in request.pins if choices.name_of(pin) not in replaced]
+            changed = replace(request, excludes=[], pins=pins, overrides=[*request.overrides, *map(empty_package, replaced)])
+            result = toolchain.uv_once(["pip", *compile_command(toolchain, changed)[0], *options, "--no-header", "--output-file", output])
+            if result.returncode == 0:
+                mark_current(output, inputs)
+                break
+        else:
+            warn(str(failure("cannot tell which packages are left out, and what requires them", result)))
+            return Graph(others=set(request.excludes))
+    return graph.parse(output.read_text(encoding="utf-8"), request.markers)
+
+
+def empty_package(name: str) -> str:
+    text = f'[project]\nname = "{name}"\nversion = "0"\n'
+    return f"{name} @ {cached(f'empty/{name}', lambda target: write_text(target / 'pyproject.toml', text)).as_uri()}"
+
+
+def is_optional(package: Package, found: Graph, state: Path) -> bool:
+    """Whether an accelerator has no build for WASI, and each package that requires it works without it."""
+    users = ACCELERATORS[package.name]
+    parents = found.parents.get(package.name, set())
+    return bool(users & parents) and parents & found.parents.keys() <= users and not origin.find(package, state)
+
+
+def report_left_out(names: list[str], chains: dict[str, list[str]], chosen: Choices) -> None:
+    if GREENLET in names:
+        warn(
+            f"greenlet cannot run in WebAssembly, so code that uses it fails, such as SQLAlchemy's asyncio extension: {graph.describe(chains[GREENLET])}.\n"
+            f"  If the application runs without it, write under {TABLE}: {chosen.omit_line([GREENLET])}"
+        )
+    if others := sorted(set(names) - {GREENLET}):
+        say(f"Leaving out servers, accelerators and development tools: {', '.join(others)}")
+
+
+def report_unmatched(names: set[str], project: Manifest, chosen: Choices) -> None:
+    names = {*names, project.name, *(rule["adds"] for name, rule in recipes.read("versions")["companions"].items() if name in names)}
+    build_tools = BUILD_TOOLS | names_of(project.table("build-system").get("requires", []))
+    for key, unmatched in (("omit", set(chosen.omit) - names), ("override", chosen.overridden - names - build_tools)):
+        if unmatched:
+            warn(f"`{key}` under {TABLE} names {', '.join(sorted(unmatched))}, which the project does not require")
+
+
+def names_of(requirements: list[str]) -> set[str]:
+    names = set()
+    for requirement in requirements:
+        with contextlib.suppress(InvalidRequirement):
+            names.add(choices.name_of(requirement))
+    return names
+
+
+def check_lock(project: Manifest) -> None:
+    locked = {entry["name"] for entry in read_toml(project.locks[0]).get("package", [])}
+    if missing := names_of(project.table("project").get("dependencies", [])) - locked:
+        warn(f"the image lacks {', '.join(sorted(missing))}, because uv.lock is older than pyproject.toml; run `uv lock`")
+
+
+def compare(toolchain: Toolchain, state: Path, project: Manifest, chosen: Choices, packages: dict[str, Package] | None) -> None:
+    """Warns if `install = "project"` would give another image. `packages` are the present ones, if they resolve."""
+    if chosen.installs_project:
+        return
+    differences = []
+    if project.is_package and project.name not in chosen.omit:
+        differences.append("the project is not installed, so it has no metadata or commands, and its build hooks do not run")
+    if project.lock or project.groups or project.table("tool.uv").get("environments"):
+        source = project.lock.name if project.lock else "pyproject.toml"
+        with contextlib.suppress(BuildError):
+            other = choose(toolchain, state, project, replace(chosen, installs_project=True))[0]
+            if packages is None:
+                differences.append(f"the packages are not those of {source}")
+            elif changes := changes_between(packages, other, project.name):
+                more = f", and {len(changes) - CHANGES_SHOWN_MAX} more" if len(changes) > CHANGES_SHOWN_MAX else ""
+                differences.append(f"the packages are not those of {source}, which has {', '.join(changes[:CHANGES_SHOWN_MAX])}{more}")
+    if differences:
+        warn(f'{"; ".join(differences)}.\n  To build as the project\'s own tools do, write under {TABLE}: install = "project"')
+
+
+def changes_between(present: dict[str, Package], other: dict[str, Package], project: str) -> list[str]:
+    def version(package: Package | None) -> str | None:
+        if package is None:
+            return None
+        # A lock has no version for a directory.
+        return "" if "directory" in package.entry else str(package.entry.get("vcs", {}).get("commit-id", package.version))
+
+    versions = {name: (version(present.get(name)), version(other.get(name))) for name in sorted({*present, *other} - {project})}
+    return [f"no {name}" if new is None else f"{name} {new}".strip() for name, (old, new) in versions.items() if old != new]

@@ -1,0 +1,214 @@
+"""Which packages a project gets, with the real uv and an index on loopback."""
+
+import copy
+import json
+import random
+from pathlib import Path
+
+import pytest
+from conftest import Index
+from euston_build import check, graph, mirror, packages, resolution
+from euston_build.requirements import MARKERS, STATE
+from euston_build.system import BuildError
+from euston_build.toolchain import Toolchain
+
+SETTING = 'install = "project"'
+POETRY = "[tool.poetry]\nname = 'shop'\n[tool.poetry.dependencies]\nqueue = '*'\n"
+POETRY_LOCK = "[[package]]\nname = 'queue'\nversion = '1'\n[[package]]\nname = 'Wire'\nversion = '1'\n"
+
+
+class Project:
+    def __init__(self, tools: Toolchain, index: Index, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+        self.tools, self.index, self.monkeypatch, self.capsys = tools, index, monkeypatch, capsys
+        self.said = ""
+
+    def declare(self, *dependencies: str, more: str = "") -> None:
+        Path("pyproject.toml").write_text(f"[project]\nname = 'shop'\nversion = '1'\nrequires-python = '>=3.9'\ndependencies = {json.dumps(dependencies)}\n{more}")
+
+    def lock(self) -> None:
+        result = self.tools.uv_once(["lock"])
+        assert result.returncode == 0, result.stderr
+
+    def require(self, kind: str) -> None:
+        """Requires version 1 of queue and of its dependency, and then publishes newer ones."""
+        self.index.add("queue", metadata="Requires-Dist: wire<2\n")
+        self.index.add("wire")
+        if kind == "uv.lock":
+            self.declare("queue")
+            self.lock()
+        elif kind == "poetry.lock":
+            Path("pyproject.toml").write_text(POETRY)
+            Path(kind).write_text(POETRY_LOCK)
+        else:
+            Path(kind).write_text("queue==1\n")
+        self.index.add("queue", metadata="Requires-Dist: wire>=2\n", version="2")
+        self.index.add("wire", version="2")
+
+    def resolve(self, install: str = "project", **choices: list[str]) -> str:
+        self.monkeypatch.setenv("EUSTON_PACKAGES", json.dumps({"install": install, **choices}))
+        try:
+            self.packages = resolution.resolve(self.tools, STATE).packages
+        finally:
+            self.said = self.capsys.readouterr().err
+        return " ".join(sorted(f"{one.name}{one.version}" for one in self.packages if one.name != "shop"))
+
+
+@pytest.fixture(scope="module")
+def installed() -> Toolchain:
+    return Toolchain()
+
+
+@pytest.fixture
+def project(installed: Toolchain, index: Index, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Project:
+    monkeypatch.setenv("UV_DEFAULT_INDEX", index.url)
+    tools = copy.copy(installed)
+    tools.mirror = mirror.find()
+    return Project(tools, index, monkeypatch, capsys)
+
+
+@pytest.mark.parametrize("lock", ["uv.lock", "poetry.lock"])
+def test_a_lock_wins_over_requirements_only_with_the_setting(project: Project, lock: str) -> None:
+    project.require(lock)
+    Path("requirements.txt").write_text("queue==1")
+    assert project.resolve("dependencies") == "queue1 wire1" and "warning" not in project.said
+    Path("requirements.txt").write_text("queue==2")
+    assert project.resolve("dependencies") == "queue2 wire2"
+    assert f"not those of {lock}, which has queue 1, wire 1" in project.said and SETTING in project.said
+    assert project.resolve() == "queue1 wire1" and "warning" not in project.said
+
+
+def test_an_empty_lock_does_not_hide_the_requirements(project: Project) -> None:
+    project.declare()
+    project.lock()
+    project.require("requirements.txt")
+    assert project.resolve() == "queue1 wire1"
+
+
+def test_the_packages_are_those_of_uv_sync(project: Project, home: Path) -> None:
+    for name in ("tool", "extra", "served", "windows", "late"):
+        project.index.add(name)
+    project.index.add("plugin", metadata="Requires-Dist: shop\n")
+    more = "optional-dependencies.more = ['extra']\n[dependency-groups]\ndev = ['tool']\nserve = ['served']\n[tool.uv]\ndefault-groups = 'all'\n"
+    project.declare("plugin", "windows; os_name == 'nt'", more=more)
+    project.lock()
+    project.declare("plugin", "late", more=more)
+    project.monkeypatch.setenv("UV_PROJECT_ENVIRONMENT", str(home / "venv"))
+    assert project.tools.uv_once(["sync", "--frozen", "--no-dev"]).returncode == 0
+    synced = " ".join(sorted(path.stem.replace("-", "") for path in home.glob("venv/lib/*/site-packages/*.dist-info")))
+    assert project.resolve() == synced == "plugin1 served1"
+    assert "the image lacks late, because uv.lock is older" in project.said
+
+
+def test_a_package_may_require_a_project_without_a_lock(project: Project) -> None:
+    project.index.add("plugin", metadata="Requires-Dist: shop>=1\n")
+    project.declare("plugin", more="[tool.uv]\npackage = true")
+    with pytest.raises(BuildError, match="cannot resolve"):
+        project.resolve("dependencies")
+    assert "the project is not installed" in project.said and SETTING in project.said
+    assert project.resolve() == "plugin1"
+
+
+@pytest.mark.parametrize("more", ["[tool.uv]\nenvironments = [\"sys_platform == 'linux'\"]", "old"])
+def test_a_lock_for_another_system_or_python_keeps_its_versions(project: Project, more: str) -> None:
+    project.index.add("queue", metadata="Requires-Dist: shim; python_version >= '3.14'\n")
+    project.index.add("shim")
+    project.declare("queue", more="" if more == "old" else more)
+    if more == "old":
+        Path("pyproject.toml").write_text(Path("pyproject.toml").read_text().replace(">=3.9", ">=3.9,<3.14"))
+    project.lock()
+    project.index.add("queue", version="2")
+    assert project.resolve() == "queue1 shim1"
+
+
+@pytest.mark.parametrize("install", ["project", "dependencies"])
+@pytest.mark.parametrize("kind", ["uv.lock", "poetry.lock", "requirements.txt"])
+def test_a_package_can_be_omitted_or_overridden(project: Project, kind: str, install: str) -> None:
+    project.require(kind)
+    assert project.resolve(install, omit=["Wire"]) == "queue1" and "warning" not in project.said
+    assert project.resolve(install, omit=["queue"]) == ""
+    assert project.resolve(install, override=["wire==2"]) == "queue1 wire2" and "warning" not in project.said
+    assert project.resolve(install, override=["queue>=2"]) == "queue2 wire2"
+    assert project.resolve(install, omit=["wyre"], override=["other==1", "setuptools<70"]) == "queue1 wire1"
+    assert "`omit` under [packages] in euston.toml names wyre," in project.said and "names other, which" in project.said
+
+
+@pytest.mark.parametrize(("choices", "message"), [({"override": ["a=>1"]}, "invalid requirement"), ({"omit": ["A_b"], "override": ["a-b<2"]}, "both omits and overrides a-b")])
+def test_contradictory_or_invalid_choices_are_refused(project: Project, choices: dict[str, list[str]], message: str) -> None:
+    with pytest.raises(BuildError, match=message):
+        project.resolve("project", **choices)
+
+
+@pytest.mark.parametrize("is_locked", [False, True])
+def test_the_error_for_a_native_package_has_its_chain_and_the_line_to_add(project: Project, is_locked: bool) -> None:
+    project.index.add("jobs", metadata="Requires-Dist: client[fast]\n")
+    project.index.add("client", metadata="Provides-Extra: fast\nRequires-Dist: parser; extra == 'fast'\n")
+    project.index.add("parser", native=True)
+    project.index.add("unused")
+    project.declare("jobs", "unused")
+    if is_locked:
+        project.lock()
+    project.resolve(omit=["unused"])
+    chain = "(shop|pyproject.toml) requires jobs, which requires client, which requires parser"
+    with pytest.raises(BuildError, match=rf'(?s)cannot run: parser 1\n.*{chain}\..*: omit = \["unused", "parser"]$'):
+        check.report(project.tools)
+    assert project.resolve(omit=["unused", "parser"]) == "client1 jobs1"
+
+
+@pytest.mark.parametrize("is_locked", [False, True])
+def test_what_is_left_out_is_named(project: Project, is_locked: bool) -> None:
+    needs = "Provides-Extra: asyncio\nRequires-Dist: greenlet; platform_machine == 'x86_64'\nRequires-Dist: greenlet; extra == 'asyncio'\n"
+    for name, metadata in {"orm": needs, "greenlet": "", "gunicorn": "", "redis": "Requires-Dist: hiredis\n", "hiredis": "", "parser": "Requires-Dist: hiredis\n"}.items():
+        project.index.add(name, metadata=metadata)
+
+    def resolve(*dependencies: str, omit: list[str]) -> str:
+        project.declare(*dependencies)
+        if is_locked:
+            project.lock()
+        return project.resolve(omit=omit)
+
+    assert resolve("orm", "gunicorn", "redis", omit=[]) == "orm1 redis1"
+    assert "greenlet" not in project.said and "development tools: gunicorn, hiredis\n" in project.said
+    assert resolve("orm[asyncio]", "redis", "parser", omit=[]) == "hiredis1 orm1 parser1 redis1"
+    assert "requires orm, which requires greenlet" in project.said and 'omit = ["greenlet"]' in project.said
+    assert resolve("orm[asyncio]", omit=["greenlet"]) == "orm1" and "warning" not in project.said
+
+
+@pytest.mark.parametrize("is_native", [False, True])
+def test_a_file_must_have_the_hash_of_the_lock(project: Project, home: Path, is_native: bool) -> None:
+    project.index.add("queue", "original", native=is_native)
+    project.declare("queue")
+    project.lock()
+    original = dict(project.index.files)
+    project.index.add("queue", "changed", native=is_native)
+    project.resolve()
+    (package,) = project.packages
+    project.monkeypatch.setenv("UV_NO_CACHE", "1")
+    with pytest.raises(BuildError, match="Hash mismatch"):
+        packages.fetch(project.tools, package, home / "target", STATE)
+    project.index.files = original
+    packages.fetch(project.tools, package, home / "target", STATE)
+    assert (home / "target/queue.py").read_text() == "original"
+
+
+def test_a_mirror_supplies_the_files_that_a_lock_has_from_pypi(project: Project, home: Path) -> None:
+    project.require("uv.lock")
+    origin, lock = project.index.origin, Path("uv.lock")
+    lock.write_text(lock.read_text().replace(f"{origin}/simple", "https://pypi.org/simple").replace(origin, "https://files.example"))
+    assert project.resolve() == "queue1 wire1"
+    packages.fetch(project.tools, project.packages[0], home / "target", STATE)
+    assert (home / "target/queue.py").is_file()
+
+
+def test_each_chain_is_a_shortest_path_of_requirements() -> None:
+    generator = random.Random(1)
+    for _ in range(200):
+        names = [f"p{number}" for number in range(8)]
+        parents = {name: generator.sample([*names, "-r requirements.txt", "-c pins.txt"], generator.randint(1, 3)) for name in names}
+        leaves = generator.sample(names, 1)
+        text = "".join(f"{name}==1\n    # via" + (f" {own[0]}\n" if len(own) == 1 else "\n" + "".join(f"    #   {one}\n" for one in own)) for name, own in parents.items())
+        depths = {"-r requirements.txt": 1}
+        for depth in range(1, 10):
+            depths = {name: depth + 1 for name in names if any(depths.get(one) == depth and one not in leaves for one in parents[name])} | depths
+        chains = graph.parse(text, MARKERS).chains(leaves)
+        assert {name: len(chain) for name, chain in chains.items()} == {name: depths[name] for name in names if name in depths}
+        assert all(parent in parents[child] for chain in chains.values() for parent, child in zip(chain[1:], chain[2:]))
