@@ -5,9 +5,9 @@ use euston_release::Stage;
 use indicatif::ProgressBar;
 use serde_json::Value;
 
-use super::args::DeployArgs;
 use super::data::Migrations;
 use super::plan::Plan;
+use super::settings::Settings;
 use super::target::Target;
 use super::validate::{self, Validated};
 use super::workload::Workload;
@@ -26,9 +26,9 @@ pub(super) struct Applied {
 }
 
 /// The plan with the repository `NAMESPACE/NAME` if the user may push only there, as a team's role allows.
-pub(super) async fn with_repository(target: &Target, args: &DeployArgs, plan: &Plan) -> Plan {
+pub(super) async fn with_repository(target: &Target, settings: &Settings, plan: &Plan) -> Plan {
     let of_team = format!("{}/{}", target.namespace, plan.name);
-    let is_team = args.repository.is_none()
+    let is_team = settings.repository.is_none()
         && target.may_push(&plan.repository).await == Some(false)
         && target.may_push(&of_team).await == Some(true);
     match is_team {
@@ -40,28 +40,34 @@ pub(super) async fn with_repository(target: &Target, args: &DeployArgs, plan: &P
 /// Also returns the warnings that it has printed.
 pub(super) async fn run(
     target: &Target,
-    args: &DeployArgs,
+    settings: &Settings,
     (source, plan): (&Source, &Plan),
     migrated: &mut Migrations,
     warnings: &mut Vec<String>,
     spinner: &ProgressBar,
 ) -> anyhow::Result<(Applied, Vec<String>)> {
-    let mut validated = Box::pin(validate::run(target, args, plan, warnings)).await?;
+    let mut validated = Box::pin(validate::run(target, settings, plan, warnings)).await?;
     // The tag moves last. Until then the registry protects the image from pruning, which a tag would not do if
     // another deployment of the same name moved it.
     let images = ImageClient::new(target.client.clone());
     let tag = format!("{}:deploy", plan.repository);
     images.push_untagged(&tag, source.package()).await?;
-    let printed = migrate::run((target, args), &plan.data.migrations, migrated, warnings).await?;
+    let printed = migrate::run(
+        (target, settings),
+        &plan.data.migrations,
+        migrated,
+        warnings,
+    )
+    .await?;
     let job = Box::pin(release_command::run(
         target,
-        args,
+        settings,
         plan,
         &mut validated,
         spinner,
     ))
     .await?;
-    let applied = commit(target, args, plan, validated).await;
+    let applied = commit(target, settings, plan, validated).await;
     if let Some(job) = job {
         job.delete().await;
     }
@@ -72,7 +78,7 @@ pub(super) async fn run(
 
 async fn commit(
     target: &Target,
-    args: &DeployArgs,
+    settings: &Settings,
     plan: &Plan,
     validated: Validated,
 ) -> anyhow::Result<Applied> {
@@ -91,14 +97,14 @@ async fn commit(
     let stage = match plan.workload {
         Workload::Job => Stage::Complete,
         // The check needs the Service to lead to the new pod's port.
-        _ if args.project.iter().any(|one| one.file.rollout_check) => Stage::Started,
+        _ if plan.workload.has_rollout_check(settings) => Stage::Started,
         _ => Stage::Starting,
     };
     exposure.advance(target, stage).await?;
     for kind in &existing.obsolete {
         target.delete(kind, &plan.name).await?;
     }
-    let written = validate::write(target, args, &validated.workload, false).await?;
+    let written = validate::write(target, settings, &validated.workload, false).await?;
     Ok(Applied {
         replicas: validated.replicas,
         removed: removals::of_workload(existing.workload(), &written),

@@ -10,9 +10,9 @@ use euston_machine::text_file;
 use euston_project::values::{DEFAULT_LABEL, Sql};
 use euston_sandbox::{ImageInfo, inspect};
 
-use super::args::DeployArgs;
 use super::data::{Script, Work};
 use super::plan::{Inputs, Plan};
+use super::settings::Settings;
 use super::workload::Guest;
 use super::{process_mode, variables};
 use crate::common::output;
@@ -37,57 +37,68 @@ pub(super) struct Artifact {
 }
 
 impl Artifact {
-    pub(super) async fn load(args: &DeployArgs) -> anyhow::Result<Self> {
-        let private = args.env_file.iter().chain(&args.runtime_config_file);
+    pub(super) async fn load(settings: &Settings) -> anyhow::Result<Self> {
+        let private = settings
+            .flag_variables
+            .env_files
+            .iter()
+            .chain(&settings.stores.runtime_config_file);
         let private = private.cloned().collect();
-        let source = Source::load_with(&args.path, args.project.as_ref(), private).await;
+        let source = Source::load_with(&settings.path, settings.project.as_ref(), private).await;
         let source = source.map_err(|error| {
             // A project's errors already start with the path.
             if error.is::<euston_spin::Error>() {
                 return error;
             }
-            error.context(format!("cannot deploy {}", args.path.display()))
+            error.context(format!("cannot deploy {}", settings.path.display()))
         })?;
         let source = source.auto_pruned();
         let problems = source.problems();
         ensure!(
             problems.is_empty(),
             "cannot deploy {}: {}",
-            args.path.display(),
+            settings.path.display(),
             problems.join("\n")
         );
-        let config = args.runtime_config_file.as_deref().map(text_file::read);
+        let config = settings
+            .stores
+            .runtime_config_file
+            .as_deref()
+            .map(text_file::read);
         let exports = source.info.as_ref().map_or(&[][..], |info| &info.exports);
         let (guest, mut inputs) = match &source.project {
             Some(project) => (Guest::Spin(&project.app), project.inputs.clone()),
             None if source.is_only_site => (Guest::Site, Vec::new()),
             None if source.info.as_ref().is_some_and(ImageInfo::is_resident) => {
-                (Guest::Resident, vec![args.path.clone()])
+                (Guest::Resident, vec![settings.path.clone()])
             }
-            None if Export::HTTP.is_in(exports) => (Guest::HttpHandler, vec![args.path.clone()]),
+            None if Export::HTTP.is_in(exports) => {
+                (Guest::HttpHandler, vec![settings.path.clone()])
+            }
             None if Export::MESSAGING.is_in(exports) && !Export::COMMAND.is_in(exports) => {
-                (Guest::MessageHandler, vec![args.path.clone()])
+                (Guest::MessageHandler, vec![settings.path.clone()])
             }
-            None => (Guest::Command, vec![args.path.clone()]),
+            None => (Guest::Command, vec![settings.path.clone()]),
         };
         inputs.extend(source.inputs.iter().cloned());
-        inputs.extend(args.runtime_config_file.clone());
-        let scripts = scripts(args, &mut inputs)?;
+        inputs.extend(settings.stores.runtime_config_file.clone());
+        let scripts = scripts(settings, &mut inputs)?;
         let app = source.project.as_ref().map(|project| &project.app);
-        let (env, env_warnings) = variables::load(args, app, &mut inputs)?;
-        let unused = app.map(|app| variables::unused(app, &args.path, &env));
+        let (env, env_warnings) = variables::load(settings, app, &mut inputs)?;
+        let unused = app.map(|app| variables::unused(app, &settings.path, &env));
         let unused = unused.unwrap_or_default();
+        let is_folder =
+            source.is_only_site && settings.project.is_none() && settings.name.is_none();
         let read = Inputs {
+            folder_name: is_folder
+                .then(|| directory_name(&settings.path))
+                .transpose()?,
             env,
             config: config.transpose()?,
             scripts,
         };
         let digest = source.package().digest().to_string();
-        let mut named = args.clone();
-        if source.is_only_site && args.project.is_none() && args.name.is_none() {
-            named.name = Some(directory_name(&args.path)?);
-        }
-        let mut plan = match Plan::new(&named, (guest, &source.imports()), &digest, read) {
+        let mut plan = match Plan::new(settings, (guest, &source.imports()), &digest, read) {
             Ok(plan) => plan,
             // They may explain a missing variable.
             Err(error) if !unused.is_empty() => {
@@ -101,9 +112,9 @@ impl Artifact {
         };
         plan.warnings.extend(env_warnings);
         plan.warnings.extend(unused);
-        let suggests_reuse = args.sandbox_requests.is_none() && has_large_p2_handler(&source);
+        let suggests_reuse = settings.sandbox_requests.is_none() && has_large_p2_handler(&source);
         Ok(Self {
-            hint: process_mode::hint(args).or(suggests_reuse.then_some(REUSE_HINT)),
+            hint: process_mode::hint(settings).or(suggests_reuse.then_some(REUSE_HINT)),
             source,
             plan,
             inputs,
@@ -126,19 +137,17 @@ impl Artifact {
 }
 
 /// Adds their files and directories to `inputs`.
-fn scripts(args: &DeployArgs, inputs: &mut Vec<PathBuf>) -> anyhow::Result<Vec<Script>> {
+fn scripts(settings: &Settings, inputs: &mut Vec<PathBuf>) -> anyhow::Result<Vec<Script>> {
     let mut scripts = Vec::new();
-    if let Some(project) = &args.project {
-        for (label, dir) in project.file.migrations.clone() {
-            let folder = Folder::read(&project.directory.join(dir))?;
-            inputs.extend(folder.inputs.clone());
-            scripts.push(Script {
-                label,
-                work: Work::Once(folder),
-            });
-        }
+    for (label, dir) in &settings.stores.migrations {
+        let folder = Folder::read(dir)?;
+        inputs.extend(folder.inputs.clone());
+        scripts.push(Script {
+            label: label.clone(),
+            work: Work::Once(folder),
+        });
     }
-    for sql in &args.sqlite {
+    for sql in &settings.stores.sqlite {
         let (label, origin, sql) = match sql {
             Sql::Statement(sql) => {
                 let start = String::from_iter(sql.chars().take(ORIGIN_CHARS_MAX));

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::json::{items, text};
 use super::plan::Plan;
+use super::settings::Settings;
 
 fn pod_annotations(workload: &Value) -> &Value {
     &workload["spec"]["template"]["metadata"]["annotations"]
@@ -57,6 +58,14 @@ pub(super) fn annotate(
         annotations[PREFIX_ANNOTATION] = json!(plan.name);
     }
     Ok(())
+}
+
+/// Printed manifests may be applied over a deployed application, so the edition does not change their bucket scope.
+pub(super) fn dry_run_warning(settings: &Settings, plan: &Plan) -> Option<&'static str> {
+    (settings.defaults.bucket_scope.is_some() && settings.stores.bucket_scope.is_none() && plan.uses_buckets).then_some(
+        "the manifests use the namespace's shared buckets, because the edition's choice depends on the cluster; \
+         set `bucket-scope` under [stores] to \"application\" or \"namespace\" before you apply them",
+    )
 }
 
 /// The buckets that the plan uses and the existing workload does not.

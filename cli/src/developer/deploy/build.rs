@@ -1,27 +1,28 @@
 //! The build that precedes a deployment.
 
 use euston_builder::run::Build;
+use euston_project::Mode;
 
-use super::args::DeployArgs;
 use super::plan::SINK;
-use super::variables;
+use super::settings::Settings;
+use super::{process_mode, variables};
 
 /// `None` if there is nothing to run.
-pub(super) fn of(args: &DeployArgs) -> anyhow::Result<Option<Build>> {
-    match &args.project {
-        Some(project) if !args.no_build => Build::of(project, variable_names(args)),
+pub(super) fn of(settings: &Settings) -> anyhow::Result<Option<Build>> {
+    if settings.mode == Some(Mode::Process) {
+        // Before a long build.
+        process_mode::check(settings, true)?;
+    }
+    match &settings.project {
+        Some(project) if settings.builds => Build::of(project, variable_names(settings)),
         _ => Ok(None),
     }
 }
 
 /// Errors are reported after the build, which may write the files.
-fn variable_names(args: &DeployArgs) -> Vec<String> {
-    let (env, _) = variables::load(args, None, &mut Vec::new()).unwrap_or_default();
-    let events = args
-        .project
-        .as_ref()
-        .and_then(|one| one.file.events.as_ref());
+fn variable_names(settings: &Settings) -> Vec<String> {
+    let (env, _) = variables::load(settings, None, &mut Vec::new()).unwrap_or_default();
     env.into_keys()
-        .chain(events.map(|_| SINK.to_owned()))
+        .chain(settings.events.as_ref().map(|_| SINK.to_owned()))
         .collect()
 }

@@ -11,7 +11,7 @@ use euston_data::names::{
 use euston_project::migrations::{Hazard, hazards};
 use euston_project::values::DEFAULT_LABEL;
 
-use super::args::DeployArgs;
+use super::settings::Settings;
 use crate::developer::db::migrations::Folder;
 
 /// A SQLite database or the blob store of a guest.
@@ -83,13 +83,13 @@ pub(super) struct Data {
 
 impl Data {
     pub(super) fn new(
-        args: &DeployArgs,
+        settings: &Settings,
         application: &str,
         stores: &[Store],
         scripts: Vec<Script>,
     ) -> anyhow::Result<Self> {
         let is_on_volume = |store: &Store| {
-            let mut mounts = args.volume.iter();
+            let mut mounts = settings.volumes.iter();
             mounts.any(|(_, mount)| Path::new(&store.path).starts_with(mount))
         };
         let check = |flag: &str, label: &str| {
@@ -99,7 +99,7 @@ impl Data {
                     true => ": its code uses none".to_owned(),
                     false => format!(", only {known:?}"),
                 };
-                let remedy = remedy(args, flag, label);
+                let remedy = remedy(settings, flag, label);
                 bail!(
                     "{flag}: the guest has no database with the label {label:?}{others}. {remedy}"
                 );
@@ -114,21 +114,27 @@ impl Data {
         let mut annotate =
             |key: &str, value: &str| data.annotations.insert(key.to_owned(), value.to_owned());
         let without_volume = Vec::from_iter(stores.iter().filter(|store| !is_on_volume(store)));
-        if args.local_data {
+        if settings.stores.local_data {
             annotate(LOCAL_ANNOTATION, "true");
         } else if !without_volume.is_empty() {
             annotate(APPLICATION_ANNOTATION, application);
         }
         let mut shared = Vec::new();
-        for (label, name) in &args.database {
+        for (label, name) in &settings.stores.databases {
             check("--database", label)?;
             shared.push(format!("{label}={name}"));
         }
-        for label in BTreeSet::from_iter(args.sqlite_files().into_values()) {
+        for label in BTreeSet::from_iter(settings.stores.sqlite_files.values()) {
             check(SQLITE_FILES, label)?;
             data.has_sqlite_files = true;
             // A component without a manifest has only the default database and those that are listed.
-            if label != DEFAULT_LABEL && args.database.iter().all(|(other, _)| other != label) {
+            if label != DEFAULT_LABEL
+                && settings
+                    .stores
+                    .databases
+                    .iter()
+                    .all(|(other, _)| other != label)
+            {
                 let own = [(APPLICATION_ANNOTATION.to_owned(), application.to_owned())];
                 shared.extend(
                     Bindings::of(&own.into())?.map(|own| format!("{label}={}", own.sqlite(label))),
@@ -153,7 +159,7 @@ impl Data {
             let name = bindings.sqlite(&script.label);
             data.migrations.entry(name).or_default().push(script);
         }
-        if args.local_data {
+        if settings.stores.local_data {
             let labels = Vec::from_iter(without_volume.iter().map(|store| &store.label));
             data.warnings.push(match labels.is_empty() {
                 true => "--local-data has no effect: the guest has no database or blob store outside a volume".to_owned(),
@@ -186,8 +192,8 @@ impl Data {
 }
 
 /// How to remove the flag or key that names the database `label`.
-fn remedy(args: &DeployArgs, flag: &str, label: &str) -> String {
-    let Some(file) = args.project.as_ref().map(|project| &project.file) else {
+fn remedy(settings: &Settings, flag: &str, label: &str) -> String {
+    let Some(file) = settings.project.as_ref().map(|project| &project.file) else {
         return "Remove the flag".to_owned();
     };
     let line = match (flag, &file.migrations[..]) {
@@ -213,7 +219,7 @@ mod tests {
 
     /// For a guest with the databases `default` and `logs`. A file's content is its name.
     fn plan(flags: &str) -> anyhow::Result<Data> {
-        let args = DeployArgs::parse_flags(flags.split_whitespace())?;
+        let settings = Settings::example("", flags)?;
         let stores =
             [("default", "/.spin/sqlite_db.db"), ("logs", "/logs/a.db")].map(|(label, path)| {
                 Store {
@@ -221,7 +227,7 @@ mod tests {
                     path: path.to_owned(),
                 }
             });
-        let scripts = args.sqlite.iter().map(|sql| {
+        let scripts = settings.stores.sqlite.iter().map(|sql| {
             let (label, sql) = match sql {
                 Sql::Statement(sql) => (DEFAULT_LABEL, sql.clone()),
                 Sql::File { path, label } => (label.as_str(), path.display().to_string()),
@@ -234,14 +240,12 @@ mod tests {
                 },
             }
         });
-        Data::new(&args, "shop", &stores, scripts.collect())
+        Data::new(&settings, "shop", &stores, scripts.collect())
     }
 
     #[test]
     fn each_sqlite_file_gets_a_replicated_database() {
-        let dir = tempfile::tempdir().unwrap();
         let file = "edition = 2\nbuild = { adapter = 'python', entry = 'a' }\nstores.sqlite-files = { 'a.db' = 'default', 'b.db' = 'logs' }";
-        std::fs::write(dir.path().join(FILE), file).unwrap();
         let stores = ["default", "logs"].map(|label| Store {
             label: label.to_owned(),
             path: format!("/.spin/{label}"),
@@ -250,10 +254,8 @@ mod tests {
             ("", "logs=shop.logs"),
             ("--database logs=audit", "logs=audit"),
         ] {
-            let mut args = DeployArgs::parse_flags(flags.split_whitespace()).unwrap();
-            args.path = dir.path().to_owned();
-            let data =
-                Data::new(&args.with_project().unwrap(), "shop", &stores, Vec::new()).unwrap();
+            let settings = Settings::example(file, flags).unwrap();
+            let data = Data::new(&settings, "shop", &stores, Vec::new()).unwrap();
             assert_eq!(data.annotations[SHARED_ANNOTATION], expected);
             assert!(
                 data.fall_back("old")
@@ -305,18 +307,12 @@ mod tests {
     #[test]
     fn a_guest_without_a_database_is_told_which_line_to_remove() {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::write(
-            dir.path().join(FILE),
-            "source = 'a.wasm'\n[stores]\nmigrations = 'sql'",
-        )
-        .unwrap();
-        let args = DeployArgs::parse_flags([dir.path().to_str().unwrap()]).unwrap();
+        let settings = Settings::example("[stores]\nmigrations = 'sql'", "").unwrap();
         let script = Script {
             label: DEFAULT_LABEL.to_owned(),
             work: Work::Once(Folder::read(dir.path()).unwrap()),
         };
-        let error =
-            Data::new(&args.with_project().unwrap(), "shop", &[], vec![script]).unwrap_err();
+        let error = Data::new(&settings, "shop", &[], vec![script]).unwrap_err();
         let expected = "its code uses none. Remove the line `migrations = \"sql\"` under [stores] in euston.toml";
         assert!(error.to_string().ends_with(expected), "{error}");
     }

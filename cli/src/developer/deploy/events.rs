@@ -10,24 +10,24 @@ use euston_builder::project::{NAME_LABEL, selector};
 use euston_knative::eventing::{self, DRAINING, HELD, Spec};
 use serde_json::{Value, json};
 
-use super::args::DeployArgs;
 use super::event_warnings::{self, has};
 use super::json::{items, text};
 use super::plan::Plan;
+use super::settings::Settings;
 use super::target::Target;
 use super::workload::Workload;
 
 const READY_WAIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);
 
-pub(super) fn declarations(plan: &Plan, args: &DeployArgs) -> Vec<Declaration> {
-    let (Some(events), Some(project)) = (&plan.events, &args.project) else {
+pub(super) fn declarations(plan: &Plan, settings: &Settings) -> Vec<Declaration> {
+    let Some(events) = &plan.events else {
         return Vec::new();
     };
     let declare = |kind: Kind, name: &str, path: &Option<String>, mut spec: Value| {
         let annotations = match kind {
-            Kind::Trigger => &project.file.subscription_annotations,
-            Kind::PingSource => &project.file.schedule_annotations,
+            Kind::Trigger => &settings.subscription_annotations,
+            Kind::PingSource => &settings.schedule_annotations,
         };
         remove_nulls(&mut spec);
         Declaration {
@@ -57,14 +57,14 @@ pub(super) fn declarations(plan: &Plan, args: &DeployArgs) -> Vec<Declaration> {
 }
 
 /// The Broker is first. It has no label, because applications share it.
-pub(super) fn manifests(plan: &Plan, args: &DeployArgs) -> Vec<Value> {
+pub(super) fn manifests(plan: &Plan, settings: &Settings) -> Vec<Value> {
     let Some(events) = &plan.events else {
         return Vec::new();
     };
     let mut objects = vec![
         json!({"apiVersion": "eventing.knative.dev/v1", "kind": "Broker", "metadata": {"name": events.broker}}),
     ];
-    for declared in declarations(plan, args) {
+    for declared in declarations(plan, settings) {
         let mut object = Value::Null;
         declared.write(&plan.name, &mut object);
         // Without the record, the controller leaves it alone until its release arrives.
@@ -73,7 +73,7 @@ pub(super) fn manifests(plan: &Plan, args: &DeployArgs) -> Vec<Value> {
         objects.push(object);
     }
     for object in &mut objects {
-        object["metadata"]["namespace"] = json!(args.namespace);
+        object["metadata"]["namespace"] = json!(settings.namespace);
         remove_nulls(object);
     }
     objects
@@ -126,11 +126,11 @@ impl Changes {
     pub(super) async fn prepare(
         target: &Target,
         plan: &Plan,
-        args: &DeployArgs,
+        settings: &Settings,
         previous: &Value,
         warnings: &mut Vec<String>,
     ) -> anyhow::Result<Option<Self>> {
-        if args.project.is_none() {
+        if settings.project.is_none() {
             return Ok(None);
         }
         if plan.events.is_some() {
@@ -138,7 +138,7 @@ impl Changes {
             listed.context("[events] needs a cluster that has Brokers, and rights on them")?;
         }
         let mut broker = None;
-        for object in manifests(plan, args) {
+        for object in manifests(plan, settings) {
             let (kind, name) = (text(&object["kind"]), name(&object));
             let live = target.get(kind, name).await?;
             if !live.is_null() {
@@ -174,7 +174,7 @@ impl Changes {
             }
         }
         let (wanted, live) = (
-            declarations(plan, args),
+            declarations(plan, settings),
             own_objects(target, &plan.name).await?,
         );
         let has_events = plan.events.is_some() || !live.is_empty() || listed(previous).is_some();

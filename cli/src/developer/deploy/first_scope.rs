@@ -3,25 +3,24 @@
 use euston_spin::{BucketScope, own_bucket};
 use serde_json::Value;
 
-use super::args::DeployArgs;
 use super::buckets::used_by;
 use super::json::number;
 use super::plan::Plan;
+use super::settings::Settings;
 use super::target::Target;
 use crate::developer::db::client::why_disabled;
 
 /// For a deployment without `bucket-scope` or its flag.
 pub(super) async fn choose(
     target: &Target,
-    args: &DeployArgs,
+    settings: &Settings,
     plan: &Plan,
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<BucketScope> {
-    let default = args
-        .project
-        .as_ref()
-        .and_then(|one| one.file.defaults.bucket_scope);
-    let default = default.unwrap_or(BucketScope::Namespace);
+    let default = settings
+        .defaults
+        .bucket_scope
+        .unwrap_or(BucketScope::Namespace);
     if default == BucketScope::Application
         && let Some(why) = why_disabled(&target.client).await?
     {

@@ -6,44 +6,27 @@ use euston_gateway::policy::service_of_url;
 use euston_release::{Exposure, Https, NodePort, Objects};
 use serde_json::Value;
 
-use super::args::DeployArgs;
 use super::json::{items, text};
 use super::plan::Plan;
+use super::settings::Settings;
 
-pub(super) fn password_secret(args: &DeployArgs) -> Option<&String> {
-    args.project
-        .as_ref()?
-        .file
-        .gateway
-        .annotations
-        .get(BASIC_AUTH_SECRET)
+pub(super) fn password_secret(settings: &Settings) -> Option<&String> {
+    settings.gateway.annotations.get(BASIC_AUTH_SECRET)
 }
 
 /// The Service of `auth-url`, if it is in the same namespace.
-pub(super) fn auth_service(args: &DeployArgs, namespace: &str) -> Option<String> {
-    let url = args
-        .project
-        .as_ref()?
-        .file
-        .gateway
-        .annotations
-        .get(AUTH_URL)?;
+pub(super) fn auth_service(settings: &Settings, namespace: &str) -> Option<String> {
+    let url = settings.gateway.annotations.get(AUTH_URL)?;
     let service = service_of_url(url, namespace).filter(|to| *to.namespace == *namespace);
     service.map(|to| to.name.to_string())
 }
 
 /// # Errors
 /// If a setting would have no effect, or clients could bypass authentication.
-pub(super) fn check(args: &DeployArgs) -> anyhow::Result<()> {
-    let Some(annotations) = args
-        .project
-        .as_ref()
-        .map(|one| &one.file.gateway.annotations)
-    else {
-        return Ok(());
-    };
+pub(super) fn check(settings: &Settings) -> anyhow::Result<()> {
+    let annotations = &settings.gateway.annotations;
     ensure!(
-        annotations.is_empty() || !args.domain.is_empty(),
+        annotations.is_empty() || !settings.domains.is_empty(),
         "the settings in [gateway] apply to domains; add `domains` or --domain, such as app.localhost"
     );
     if [BASIC_AUTH_SECRET, AUTH_URL]
@@ -51,11 +34,11 @@ pub(super) fn check(args: &DeployArgs) -> anyhow::Result<()> {
         .any(|key| annotations.contains_key(key))
     {
         ensure!(
-            args.node_port.is_none(),
+            settings.node_port.is_none(),
             "a node port would bypass the authentication in [gateway]; remove `node-port` or --node-port"
         );
         ensure!(
-            !args.public,
+            !settings.public,
             "--public contradicts the authentication in [gateway]; remove it there"
         );
     }
@@ -63,8 +46,8 @@ pub(super) fn check(args: &DeployArgs) -> anyhow::Result<()> {
 }
 
 /// Whether the deployment may remove authentication.
-pub(super) fn may_open(args: &DeployArgs) -> bool {
-    args.public || args.project.is_some()
+pub(super) fn may_open(settings: &Settings) -> bool {
+    settings.public || settings.project.is_some()
 }
 
 /// Without a project, the settings of the `present` objects stay.
@@ -72,7 +55,7 @@ pub(super) fn may_open(args: &DeployArgs) -> bool {
 /// # Errors
 /// If the flags would bypass or drop their authentication.
 pub(super) fn exposure(
-    args: &DeployArgs,
+    settings: &Settings,
     plan: &Plan,
     https: Https,
     present: &Objects,
@@ -85,7 +68,8 @@ pub(super) fn exposure(
         https,
         ..Exposure::default()
     };
-    if let Some(gateway) = args.project.as_ref().map(|one| &one.file.gateway) {
+    if settings.project.is_some() {
+        let gateway = &settings.gateway;
         let all = gateway.annotations.iter();
         wanted.gateway = all
             .map(|(key, value)| ((*key).to_owned(), value.clone()))
@@ -95,13 +79,13 @@ pub(super) fn exposure(
                 .gateway
                 .insert(FORCE_TLS.to_owned(), "true".to_owned());
         }
-    } else if !args.public && wanted.keep_authentication(&live) {
+    } else if !settings.public && wanted.keep_authentication(&live) {
         ensure!(
             wanted.port.is_some(),
             "{name} has authentication, and this guest has no port; use --port, or --public to remove it"
         );
         ensure!(
-            args.node_port.is_none(),
+            settings.node_port.is_none(),
             "a node port would bypass the authentication of {name}; --public removes that"
         );
         wanted.gateway = live.gateway;
@@ -109,11 +93,11 @@ pub(super) fn exposure(
         wanted.gateway = live.without_authentication().gateway;
     }
     ensure!(
-        !present.has_added_restriction() || (args.node_port.is_none() && !args.public),
+        !present.has_added_restriction() || (settings.node_port.is_none() && !settings.public),
         "the Ingress {name} has a restriction that was added with kubectl, which rules out a node port and --public; \
          remove it with `kubectl annotate ingress {name} KEY-`"
     );
-    wanted.node_port = match args.node_port {
+    wanted.node_port = match settings.node_port {
         Some(number) => NodePort::Fixed(number),
         None if wanted.port.is_none() || wanted.is_protected() => NodePort::Closed,
         None => NodePort::Any,
@@ -122,15 +106,12 @@ pub(super) fn exposure(
 }
 
 /// Where the `result` differs from what the flags and the project say.
-pub(super) fn warnings(args: &DeployArgs, plan: &Plan, result: &Exposure) -> Vec<String> {
+pub(super) fn warnings(settings: &Settings, plan: &Plan, result: &Exposure) -> Vec<String> {
     let (name, mut all) = (&plan.name, Vec::new());
-    let is_own = args
-        .project
-        .iter()
-        .flat_map(|one| one.file.gateway.annotations.keys())
+    let is_own = (settings.gateway.annotations.keys())
         .any(|key| [BASIC_AUTH_SECRET, AUTH_URL].contains(key));
     if result.authenticates() && !is_own {
-        let remedy = if may_open(args) {
+        let remedy = if may_open(settings) {
             "deploying again"
         } else {
             "--public"

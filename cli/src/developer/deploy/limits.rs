@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use euston_builder::project::File;
 use euston_knative::eventing::DELIVERY_TIMEOUT;
 use euston_project::values;
 
+use super::settings::Settings;
 use super::workload::Workload;
 
 pub(super) const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(600);
@@ -15,21 +15,28 @@ const SIGNAL_LEAD: Duration = Duration::from_secs(10);
 const REQUESTS_PER_POD_DEFAULT: i32 = 70;
 
 /// `None` leaves the cluster's default.
-pub(super) fn grace_period(file: &File, workload: Workload, is_resident: bool) -> Option<Duration> {
+pub(super) fn grace_period(
+    settings: &Settings,
+    workload: Workload,
+    is_resident: bool,
+) -> Option<Duration> {
     let has_jobs = workload == Workload::Worker
-        || !file.subjects.is_empty()
-        || file
+        || !settings.subjects.is_empty()
+        || settings
             .events
             .iter()
             .any(|all| !all.subscriptions.is_empty() || !all.schedules.is_empty());
-    if !has_jobs || !file.defaults.grace_period_covers_jobs {
-        return file.grace_period;
+    if !has_jobs || !settings.defaults.grace_period_covers_jobs {
+        return settings.limits.grace_period;
     }
-    let mut period = file.request_timeout.unwrap_or(REQUEST_TIMEOUT_DEFAULT);
+    let mut period = settings
+        .limits
+        .request_timeout
+        .unwrap_or(REQUEST_TIMEOUT_DEFAULT);
     if workload.socket_port().is_some() {
         // Only its delivery's timeout ends a server's job.
-        let subscriptions = file.events.iter().flat_map(|all| &all.subscriptions);
-        let schedules = file
+        let subscriptions = settings.events.iter().flat_map(|all| &all.subscriptions);
+        let schedules = settings
             .schedule_annotations
             .values()
             .filter_map(|all| values::duration(all.get(DELIVERY_TIMEOUT)?).ok());
@@ -44,24 +51,29 @@ pub(super) fn grace_period(file: &File, workload: Workload, is_resident: bool) -
 }
 
 /// The autoscaler's target. Sandbox workers are for blocking applications, which run one request in each.
-pub(super) fn requests_per_pod(file: &File) -> Option<i32> {
-    let workers = file.sandbox.workers.map(i32::from);
-    let limit = file
+pub(super) fn requests_per_pod(settings: &Settings) -> Option<i32> {
+    let workers = settings.sandbox.workers.map(i32::from);
+    let limit = settings
+        .limits
         .requests_at_once
         .and_then(|limit| i32::try_from(limit).ok());
     let limit = limit.filter(|limit| {
-        file.defaults.target_follows_limit && *limit < workers.unwrap_or(REQUESTS_PER_POD_DEFAULT)
+        settings.defaults.target_follows_limit
+            && *limit < workers.unwrap_or(REQUESTS_PER_POD_DEFAULT)
     });
-    file.requests_per_pod
-        .or(file.replicas_max.and(limit.or(workers)))
+    settings
+        .scaling
+        .requests_per_pod
+        .or(settings.scaling.max.and(limit.or(workers)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn editions(keys: &str) -> [File; 2] {
-        [1, 2].map(|edition| File::parse(&format!("edition = {edition}\n{keys}")).unwrap())
+    fn editions(keys: &str) -> [Settings; 2] {
+        [1, 2]
+            .map(|edition| Settings::example(&format!("edition = {edition}\n{keys}"), "").unwrap())
     }
 
     #[test]
@@ -85,8 +97,8 @@ mod tests {
             (tcp, false, "", ticks, [30, 7200]),
         ] {
             let files = editions(&format!("[limits]\n{limits}\n[events]\n{events}"));
-            let found = files.map(|file| {
-                grace_period(&file, workload, is_resident).map_or(30, |one| one.as_secs())
+            let found = files.map(|settings| {
+                grace_period(&settings, workload, is_resident).map_or(30, |one| one.as_secs())
             });
             assert_eq!(found, expected, "{workload:?} {limits} {events}");
         }

@@ -11,15 +11,15 @@ use euston_api::scaling::{
     REPLICAS_MAX, REPLICAS_MIN, REQUESTS_AT_ONCE, REQUESTS_PER_POD, SANDBOX_REQUESTS,
     SCALE_TO_ZERO, SUBSCRIPTIONS,
 };
-use euston_builder::project::{File, NAME_LABEL};
+use euston_builder::project::NAME_LABEL;
 use euston_images::Digest;
 use euston_release::commands::{NAMED_WORKERS, READY_SECONDS, SANDBOX_WORKERS};
 use euston_release::{Exposure, Https, Objects};
 use euston_spin::{BucketScope, RUNTIME_CONFIG_PATH};
 use serde_json::{Value, json};
 
-use super::args::DeployArgs;
 use super::plan::{CONFIG_KEY, Plan};
+use super::settings::Settings;
 use super::variables::Setting;
 use super::workload::Workload;
 use super::{buckets, events, gateway, limits};
@@ -31,7 +31,7 @@ const CONSUMER_GROUP: &str = "euston.dev/consumer-group";
 pub(super) struct Release<'a> {
     /// The program and its variables.
     pub(super) plan: &'a Plan,
-    pub(super) settings: &'a DeployArgs,
+    pub(super) settings: &'a Settings,
     pub(super) replicas: i32,
     pub(super) exposure: Exposure,
     /// The pods' annotations for their data.
@@ -44,7 +44,7 @@ pub(super) struct Release<'a> {
 }
 
 /// The objects of a first deployment to a cluster with every feature. They include the derived ones, which servers of 0.3.0 need.
-pub(super) fn plain(plan: &Plan, args: &DeployArgs) -> anyhow::Result<Vec<Value>> {
+pub(super) fn plain(plan: &Plan, settings: &Settings) -> anyhow::Result<Vec<Value>> {
     let none = Objects::new(&plan.name, Value::Null, Value::Null);
     let https = if plan.domains.is_empty() {
         Https::Off
@@ -53,22 +53,25 @@ pub(super) fn plain(plan: &Plan, args: &DeployArgs) -> anyhow::Result<Vec<Value>
     };
     let release = Release {
         plan,
-        settings: args,
-        replicas: args.replicas.unwrap_or(1),
-        exposure: gateway::exposure(args, plan, https, &none)?,
+        settings,
+        replicas: settings.scaling.replicas.unwrap_or(1),
+        exposure: gateway::exposure(settings, plan, https, &none)?,
         events: plan
             .events
             .as_ref()
-            .map(|_| events::declarations(plan, args)),
+            .map(|_| events::declarations(plan, settings)),
         draining_paths: BTreeSet::new(),
         data: plan.data.annotations.clone(),
-        scope: args.bucket_scope.unwrap_or(BucketScope::Namespace),
+        scope: settings
+            .stores
+            .bucket_scope
+            .unwrap_or(BucketScope::Namespace),
     };
     let Objects {
         service, ingress, ..
     } = none.with(&release.exposure, true, None);
     let derived = [service, ingress].into_iter().filter(|one| !one.is_null());
-    let mut objects = events::manifests(plan, args);
+    let mut objects = events::manifests(plan, settings);
     objects.extend(release.secret());
     objects.extend(derived.map(|one| release.in_namespace(one)));
     objects.push(release.workload()?);
@@ -116,31 +119,37 @@ impl Release<'_> {
 
     /// The Deployment or Job.
     pub(super) fn workload(&self) -> anyhow::Result<Value> {
-        let (plan, args, replicas, no_file) =
-            (self.plan, self.settings, self.replicas, File::default());
-        let file = args.project.as_ref().map_or(&no_file, |one| &one.file);
+        let (plan, settings, replicas) = (self.plan, self.settings, self.replicas);
         let (selector, labels) = (json!({NAME_LABEL: plan.name}), self.labels());
         let buckets = Vec::from_iter(plan.buckets.iter().cloned()).join(",");
         let mut template = json!({
             "metadata": {"labels": labels, "annotations": {keyvalue::ANNOTATION: buckets}},
-            "spec": pod_spec(plan, args, file),
+            "spec": pod_spec(plan, settings),
         });
         for (key, value) in &self.data {
             annotate(&mut template, key, Some(value));
         }
-        annotate(&mut template, SANDBOX_REQUESTS, args.sandbox_requests);
-        annotate(&mut template, SANDBOX_WORKERS, file.sandbox.workers);
+        annotate(&mut template, SANDBOX_REQUESTS, settings.sandbox_requests);
+        annotate(&mut template, SANDBOX_WORKERS, settings.sandbox.workers);
         annotate(
             &mut template,
             NAMED_WORKERS,
             (!plan.workers.is_empty()).then(|| json!(plan.workers)),
         );
-        let timeout = file.request_timeout.map(|limit| limit.as_secs());
+        let timeout = settings.limits.request_timeout.map(|limit| limit.as_secs());
         annotate(&mut template, REQUEST_TIMEOUT, timeout);
-        annotate(&mut template, REQUESTS_AT_ONCE, file.requests_at_once);
-        let subjects = (!file.subjects.is_empty()).then(|| file.subjects.join(","));
+        annotate(
+            &mut template,
+            REQUESTS_AT_ONCE,
+            settings.limits.requests_at_once,
+        );
+        let subjects = (!settings.subjects.is_empty()).then(|| settings.subjects.join(","));
         annotate(&mut template, SUBSCRIPTIONS, subjects);
-        annotate(&mut template, CONSUMER_GROUP, file.consumer_group.as_ref());
+        annotate(
+            &mut template,
+            CONSUMER_GROUP,
+            settings.consumer_group.as_ref(),
+        );
         annotate(&mut template, RELEASE, Some(json!(self.exposure)));
         let declared = self.events.as_deref().unwrap_or_default();
         let lists_events = self.events.is_some() && plan.workload != Workload::Job;
@@ -151,7 +160,7 @@ impl Release<'_> {
                 .map(|one| one.path.as_deref().unwrap_or("/"))
                 .chain(self.draining_paths.iter().map(String::as_str)),
         );
-        let is_protected = file.protect_event_paths && !paths.is_empty();
+        let is_protected = plan.workload.protects_event_paths(settings) && !paths.is_empty();
         annotate(
             &mut template,
             DELIVERY_PATHS,
@@ -170,21 +179,22 @@ impl Release<'_> {
         if plan.workload == Workload::Daemon {
             workload["spec"]["minReadySeconds"] = json!(READY_SECONDS);
         }
-        let idle = args
-            .scale_to_zero
+        let idle = settings
+            .scaling
+            .to_zero
             .map(|idle| format!("{}s", idle.as_secs()));
         annotate(&mut workload, SCALE_TO_ZERO, idle);
-        annotate(&mut workload, REPLICAS_MIN, file.replicas_min);
-        annotate(&mut workload, REPLICAS_MAX, file.replicas_max);
+        annotate(&mut workload, REPLICAS_MIN, settings.scaling.min);
+        annotate(&mut workload, REPLICAS_MAX, settings.scaling.max);
         annotate(
             &mut workload,
             REQUESTS_PER_POD,
-            limits::requests_per_pod(file),
+            limits::requests_per_pod(settings),
         );
         annotate(
             &mut workload,
             ROLLOUT_CHECK,
-            file.rollout_check.then_some(true),
+            plan.workload.has_rollout_check(settings).then_some(true),
         );
         let is_reference = |setting: &Setting| matches!(setting, Setting::Reference { .. });
         let restarts = plan.workload != Workload::Job && plan.env.values().any(is_reference);
@@ -210,7 +220,7 @@ fn secret_name(plan: &Plan) -> String {
     format!("{}-{:.10}", plan.name, digest.trim_start_matches("sha256:"))
 }
 
-fn pod_spec(plan: &Plan, args: &DeployArgs, file: &File) -> Value {
+fn pod_spec(plan: &Plan, settings: &Settings) -> Value {
     // Kubernetes expands `$(NAME)` in values and arguments.
     let literal = |text: &String| json!(text.replace('$', "$$"));
     let generated = secret_name(plan);
@@ -228,15 +238,18 @@ fn pod_spec(plan: &Plan, args: &DeployArgs, file: &File) -> Value {
         volumes.push(json!({"name": "config", "secret": {"secretName": generated}}));
         mounts.push(json!({"name": "config", "mountPath": RUNTIME_CONFIG_PATH, "subPath": CONFIG_KEY, "readOnly": true}));
     }
-    let claims: BTreeSet<_> = args.volume.iter().map(|(claim, _)| claim).collect();
+    let claims: BTreeSet<_> = settings.volumes.iter().map(|(claim, _)| claim).collect();
     for (index, claim) in claims.into_iter().enumerate() {
         let name = format!("volume-{index}");
         volumes.push(json!({"name": name, "persistentVolumeClaim": {"claimName": claim}}));
-        let paths = args.volume.iter().filter(|(other, _)| other == claim);
+        let paths = settings.volumes.iter().filter(|(other, _)| other == claim);
         mounts.extend(paths.map(|(_, path)| json!({"name": name, "mountPath": path})));
     }
     let mut container = json!({"name": plan.name, "image": plan.image, "terminationMessagePolicy": "FallbackToLogsOnError"});
-    for (resource, limit) in [("memory", &file.memory), ("cpu", &file.cpu)] {
+    for (resource, limit) in [
+        ("memory", &settings.limits.memory),
+        ("cpu", &settings.limits.cpu),
+    ] {
         if let Some(limit) = limit {
             container["resources"]["limits"][resource] = json!(limit);
         }
@@ -252,13 +265,13 @@ fn pod_spec(plan: &Plan, args: &DeployArgs, file: &File) -> Value {
     set_list(
         &mut container,
         "args",
-        args.args.iter().map(literal).collect(),
+        settings.args.iter().map(literal).collect(),
     );
     set_list(&mut container, "env", env);
     set_list(&mut container, "volumeMounts", mounts);
     // Few guests call the API server, and a token costs a request and files for each pod.
     let mut spec = json!({"containers": [container], "automountServiceAccountToken": false});
-    if let Some(period) = limits::grace_period(file, plan.workload, plan.is_resident) {
+    if let Some(period) = limits::grace_period(settings, plan.workload, plan.is_resident) {
         spec["terminationGracePeriodSeconds"] = json!(period.as_secs());
     }
     set_list(&mut spec, "volumes", volumes);

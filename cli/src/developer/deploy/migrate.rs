@@ -3,8 +3,8 @@
 use anyhow::Context;
 use euston_data::Name;
 
-use super::args::DeployArgs;
 use super::data::{Migrations, Script, Work};
+use super::settings::Settings;
 use super::target::Target;
 use crate::developer::db::migrations::{Ledger, Policy};
 use crate::developer::db::{check, client};
@@ -13,17 +13,13 @@ use crate::developer::db::{check, client};
 ///
 /// The scripts of `--sqlite` run last and as one transaction, unless `done` has the same ones.
 pub(super) async fn run(
-    (target, args): (&Target, &DeployArgs),
+    (target, settings): (&Target, &Settings),
     wanted: &Migrations,
     done: &mut Migrations,
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<Vec<String>> {
     done.retain(|database, _| wanted.contains_key(database));
-    let edition = args
-        .project
-        .as_ref()
-        .map(|one| one.file.edition)
-        .unwrap_or_default();
+    let edition = settings.edition;
     let policy = Policy {
         edition,
         allowed: &[],
@@ -41,7 +37,8 @@ pub(super) async fn run(
                 continue;
             };
             let review = async {
-                let mut ledger = Ledger::open(&target.client, name, args.context(), true).await?;
+                let mut ledger =
+                    Ledger::open(&target.client, name, settings.context.as_deref(), true).await?;
                 ledger.check_baseline(folder)?;
                 anyhow::Ok((name, ledger.review(folder, policy).await?, ledger))
             };

@@ -1,14 +1,12 @@
 //! `euston deploy`: from a project or a built guest to a URL. See docs/guides/deploy.md.
 //!
-//! - `settings` completes the flags from `euston.toml`, `build` runs the build, and `artifact` reads its result.
-//!   `edition` adds the defaults that suit the guest, and `limits` those that follow from other keys.
+//! - `settings` resolves the flags and `euston.toml`, `build` runs the build, and `artifact` reads its result.
 //! - `workload`, `plan` and `manifests` decide what to run, and `reset` how an existing workload changes. `events` has its Triggers and PingSources,
 //!   and `gateway` its domains and protections. `exposure` validates the Service and the Ingress that follow from those.
 //! - `rollout` runs `apply` (`validate`, `migrate`, `release_command` and the writes) and `wait`, verifies the addresses with
 //!   `url` and `domains`, and waits for the `workers`.
 
 mod apply;
-mod args;
 mod artifact;
 mod buckets;
 mod build;
@@ -17,11 +15,11 @@ pub(crate) mod command_job;
 mod crash;
 mod data;
 mod domains;
-mod edition;
 pub(crate) mod event_warnings;
 pub(crate) mod events;
 mod exposure;
 mod first_scope;
+mod flags;
 mod gateway;
 pub(crate) mod json;
 mod limits;
@@ -54,10 +52,11 @@ mod workload;
 use anyhow::{bail, ensure};
 use serde_json::{Value, json};
 
-pub(crate) use self::args::DeployArgs;
 use self::artifact::Artifact;
 use self::data::Migrations;
+pub(crate) use self::flags::DeployArgs;
 pub(crate) use self::reset::RESTARTS;
+use self::settings::Settings;
 pub(crate) use self::target::Target;
 use crate::common::cluster::Connection;
 use crate::common::destination::{self, Access, FirstEdition};
@@ -70,22 +69,22 @@ use crate::common::signals::Signals;
 /// # Errors
 /// If the build fails, the guest cannot run, the cluster rejects the workload, or its pods do not start.
 pub(crate) async fn run(flags: &DeployArgs, global: &Global) -> anyhow::Result<()> {
-    let mut args = flags.with_project()?;
+    let mut settings = Settings::read(flags)?;
     let access = Access::namespaced(flags.namespace.as_deref(), FirstEdition::Project)
         .for_path(&flags.path)
         .destructive(!flags.sqlite.is_empty());
-    if args.watch {
+    if flags.watch {
         let connection = connect(access, global).await?;
         let mut signals = Signals::new()?;
         return tokio::select! {
-            result = Box::pin(watch::run(flags, &args, global, connection)) => result,
+            result = Box::pin(watch::run(flags, &settings, global, connection)) => result,
             () = signals.next() => Ok(()),
         };
     }
-    let Some(build) = build::of(&args)? else {
-        return Box::pin(once(&mut args, access, global)).await;
+    let Some(build) = build::of(&settings)? else {
+        return Box::pin(once(&mut settings, flags.dry_run, access, global)).await;
     };
-    if !args.dry_run {
+    if !flags.dry_run {
         // A missing cluster is reported before a long build.
         destination::open(global, access.destructive(false)).await?;
     }
@@ -93,7 +92,7 @@ pub(crate) async fn run(flags: &DeployArgs, global: &Global) -> anyhow::Result<(
     let mut signals = Signals::new()?;
     let work = async {
         build.run().await?;
-        once(&mut args, access, global).await
+        once(&mut settings, flags.dry_run, access, global).await
     };
     tokio::select! {
         result = Box::pin(work) => result,
@@ -101,14 +100,19 @@ pub(crate) async fn run(flags: &DeployArgs, global: &Global) -> anyhow::Result<(
     }
 }
 
-async fn once(args: &mut DeployArgs, access: Access<'_>, global: &Global) -> anyhow::Result<()> {
-    if args.dry_run {
-        args.namespace = destination::namespace(global, access)?;
+async fn once(
+    settings: &mut Settings,
+    is_dry_run: bool,
+    access: Access<'_>,
+    global: &Global,
+) -> anyhow::Result<()> {
+    if is_dry_run {
+        settings.namespace = destination::namespace(global, access)?;
     }
-    let artifact = edition::load(args).await?;
+    let artifact = Artifact::load(settings).await?;
     let Artifact { source, plan, .. } = &artifact;
     artifact.print_warnings();
-    if args.dry_run {
+    if is_dry_run {
         if !plan.data.migrations.is_empty() {
             eprintln!(
                 "warning: the manifests do not include the SQL of stores.migrations and stores.sqlite"
@@ -117,23 +121,23 @@ async fn once(args: &mut DeployArgs, access: Access<'_>, global: &Global) -> any
         if plan.release_command.is_some() {
             eprintln!("warning: the manifests do not include the release command");
         }
-        if plan.events.is_some() && args.namespace.is_none() {
+        if plan.events.is_some() && settings.namespace.is_none() {
             eprintln!("warning: K_SINK assumes the namespace default; use --namespace");
         }
-        if let Some(warning) = edition::dry_run_warning(args, plan) {
+        if let Some(warning) = buckets::dry_run_warning(settings, plan) {
             eprintln!("warning: {warning}");
         }
-        return print(&manifests::plain(plan, args)?, global.output);
+        return print(&manifests::plain(plan, settings)?, global.output);
     }
     let connection = connect(access, global).await?;
-    let context = global.context.as_deref().or(args.context());
+    let context = global.context.as_deref().or(settings.context.as_deref());
     ensure!(
-        args.project.is_none() || connection.named_context() == context,
+        settings.project.is_none() || connection.named_context() == context,
         "the project's context changed during the build; deploy again"
     );
-    let target = Target::new(connection, args.namespace.as_deref());
+    let target = Target::new(connection, settings.namespace.as_deref());
     let migrated = &mut Migrations::new();
-    let deployed = Box::pin(rollout::run(&target, args, source, plan, migrated)).await?;
+    let deployed = Box::pin(rollout::run(&target, settings, source, plan, migrated)).await?;
     deployed.print(&target, global.output)
 }
 

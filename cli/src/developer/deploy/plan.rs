@@ -16,8 +16,8 @@ use euston_spin::{
     AllowedHosts, App, ENV_LISTEN_ADDR, RuntimeConfig, Variables, variable_env_name,
 };
 
-use super::args::DeployArgs;
 use super::data::{Data, Script, Store};
+use super::settings::Settings;
 use super::variables::{Environment, Setting};
 use super::workload::{Guest, Workload};
 use super::{event_warnings, process_mode};
@@ -33,6 +33,8 @@ const SQLITE_FILES: &str = "EUSTON_SQLITE_FILES";
 
 /// The contents of the files that the settings name.
 pub(super) struct Inputs {
+    /// For a site without a project.
+    pub(super) folder_name: Option<String>,
     pub(super) env: Environment,
     /// Spin's runtime configuration.
     pub(super) config: Option<String>,
@@ -63,40 +65,43 @@ pub(super) struct Plan {
 impl Plan {
     /// `imports` are those of all components.
     pub(super) fn new(
-        args: &DeployArgs,
+        settings: &Settings,
         (guest, imports): (Guest, &[String]),
         digest: &str,
         Inputs {
+            folder_name,
             env,
             config,
             scripts,
         }: Inputs,
     ) -> anyhow::Result<Self> {
-        let name = match (&args.name, guest) {
-            (Some(name), _) => name.clone(),
+        let name = match (settings.name.clone().or(folder_name), guest) {
+            (Some(name), _) => name,
             (None, Guest::Spin(app)) => workload_name(&app.name)?,
-            (None, _) => {
-                workload_name(&args.path.file_stem().unwrap_or_default().to_string_lossy())?
-            }
+            (None, _) => workload_name(
+                &settings
+                    .path
+                    .file_stem()
+                    .unwrap_or_default()
+                    .to_string_lossy(),
+            )?,
         };
-        super::gateway::check(args)?;
+        super::gateway::check(settings)?;
         let is_resident = match guest {
             Guest::Resident => true,
             // A script that serves nothing need not import the server.
-            Guest::Command => {
-                process_mode::of(args).is_some() && args.project.iter().any(|one| one.file.worker)
-            }
+            Guest::Command => settings.mode.is_some() && settings.worker,
             _ => false,
         };
-        process_mode::check(args, is_resident)?;
+        process_mode::check(settings, is_resident)?;
         let mut seen = BTreeSet::new();
-        let domains = args.domain.iter().filter(|host| seen.insert(*host));
-        let repository = args.repository.clone().unwrap_or_else(|| name.clone());
+        let domains = settings.domains.iter().filter(|host| seen.insert(*host));
+        let repository = settings.repository.clone().unwrap_or_else(|| name.clone());
         let mut plan = Self {
             image: format!("{repository}@{digest}"),
             repository,
             name,
-            workload: Workload::new(args, guest)?,
+            workload: Workload::new(settings, guest)?,
             is_resident,
             release_command: None,
             workers: Vec::new(),
@@ -106,16 +111,16 @@ impl Plan {
             buckets: BTreeSet::new(),
             uses_buckets: false,
             data: Data::default(),
-            events: (args.project.as_ref()).and_then(|project| project.file.events.clone()),
+            events: settings.events.clone(),
             warnings: Vec::new(),
         };
         if matches!(guest, Guest::Site) {
             for (setting, is_set) in [
                 ("variables", !plan.env.is_empty()),
-                ("arguments", !args.args.is_empty()),
-                ("volumes", !args.volume.is_empty()),
+                ("arguments", !settings.args.is_empty()),
+                ("volumes", !settings.volumes.is_empty()),
                 ("events", plan.events.is_some()),
-                ("sandbox settings", args.sandbox_requests.is_some()),
+                ("sandbox settings", settings.sandbox_requests.is_some()),
             ] {
                 ensure!(
                     !is_set,
@@ -123,8 +128,8 @@ impl Plan {
                 );
             }
         }
-        for (path, _) in args.project.iter().flat_map(|one| &one.file.files) {
-            let mut volumes = args.volume.iter();
+        for path in &settings.files {
+            let mut volumes = settings.volumes.iter();
             if let Some((claim, _)) = volumes.find(|(_, at)| Path::new(path).starts_with(at)) {
                 let warning = format!("the volume {claim} hides {path} of [files]");
                 plan.warnings.push(warning);
@@ -140,30 +145,27 @@ impl Plan {
                 !plan.env.contains_key(SINK),
                 "{SINK} is set by [events]; choose its Broker with `broker`"
             );
-            let limit = args
-                .project
-                .as_ref()
-                .and_then(|one| one.file.request_timeout);
+            let limit = settings.limits.request_timeout;
             for one in &events.subscriptions {
                 plan.warnings
                     .extend(event_warnings::of_subscription(one, limit));
             }
         }
         if is_resident && plan.workload.has_requests() {
-            plan.warnings.extend(process_mode::warnings(args));
+            plan.warnings.extend(process_mode::warnings(settings));
         }
-        plan.set_port_variable(args);
-        plan.set_sqlite_variable(args);
-        plan.set_commands(args, guest)?;
-        plan = plan.in_namespace(args.namespace.as_deref().unwrap_or("default"));
+        plan.set_port_variable(settings);
+        plan.set_sqlite_variable(settings);
+        plan.set_commands(settings, guest)?;
+        plan = plan.in_namespace(settings.namespace.as_deref().unwrap_or("default"));
         let mut stores = Vec::new();
         if let Guest::Spin(app) = guest {
             ensure!(
-                args.args.is_empty() || !app.command.is_empty(),
+                settings.args.is_empty() || !app.command.is_empty(),
                 "a Spin application takes no arguments without a command trigger"
             );
             ensure!(
-                args.bucket.is_empty(),
+                settings.stores.buckets.is_empty(),
                 "--bucket does not apply to a Spin application; set key_value_stores in spin.toml"
             );
             plan.spin_variables(app)?;
@@ -174,9 +176,14 @@ impl Plan {
                 "--runtime-config-file requires a Spin application"
             );
             plan.buckets.insert(DEFAULT_BUCKET.to_owned());
-            plan.buckets.extend(args.bucket.iter().cloned());
+            plan.buckets.extend(settings.stores.buckets.iter().cloned());
             if uses(imports, Provider::Sqlite) {
-                let labels = args.sqlite_files().into_values().chain([DEFAULT_LABEL]);
+                let labels = settings
+                    .stores
+                    .sqlite_files
+                    .values()
+                    .map(String::as_str)
+                    .chain([DEFAULT_LABEL]);
                 stores.extend(
                     BTreeSet::from_iter(labels)
                         .into_iter()
@@ -187,26 +194,21 @@ impl Plan {
         plan.uses_buckets = !plan.buckets.is_empty()
             && (matches!(guest, Guest::Spin(_)) || uses(imports, Provider::KeyValue));
         // New projects have the key before their code uses a bucket.
-        let of_project = args
-            .project
-            .as_ref()
-            .and_then(|project| project.file.base.bucket_scope);
-        if args.bucket_scope != of_project && !plan.uses_buckets {
+        if settings.stores.has_scope_flag && !plan.uses_buckets {
             plan.warnings
                 .push("--bucket-scope has no effect: the guest uses no bucket".to_owned());
         }
         stores.extend(uses(imports, Provider::Blobstore).then(Store::blobs));
-        plan.data = Data::new(args, &plan.name, &stores, scripts)?;
+        plan.data = Data::new(settings, &plan.name, &stores, scripts)?;
         plan.warnings.append(&mut plan.data.warnings);
+        plan.warnings
+            .extend(plan.workload.unprotected_paths(settings));
         Ok(plan)
     }
 
-    fn set_commands(&mut self, args: &DeployArgs, guest: Guest) -> anyhow::Result<()> {
-        let Some(file) = args.project.as_ref().map(|one| &one.file) else {
-            return Ok(());
-        };
-        self.release_command.clone_from(&file.release);
-        for one in file.workers.iter().cloned() {
+    fn set_commands(&mut self, settings: &Settings, guest: Guest) -> anyhow::Result<()> {
+        self.release_command.clone_from(&settings.release);
+        for one in settings.workers.iter().cloned() {
             let worker = Worker::new(one.name, one.args, one.replicas);
             let name = worker.deployment_name(&self.name);
             values::name(&name).map_err(|why| anyhow!("the worker {name}: {why}"))?;
@@ -228,20 +230,19 @@ impl Plan {
     }
 
     /// A command with only `--port` keeps the variables that it had in 0.3.0.
-    fn set_port_variable(&mut self, args: &DeployArgs) {
-        let file = args.project.as_ref().map(|one| &one.file);
+    fn set_port_variable(&mut self, settings: &Settings) {
         if let Some(port) = self.workload.port()
             && (self.is_resident || self.workload.socket_port().is_some())
-            && (args.protocol.is_some() || file.is_some_and(|file| file.adapter.is_some()))
-            && file.is_none_or(|file| !file.image.env.contains_key(PORT))
+            && (settings.protocol.is_some() || settings.adapter.is_some())
+            && !settings.image_env.contains_key(PORT)
         {
             let value = Setting::Plain(port.to_string());
             self.env.entry(PORT.to_owned()).or_insert(value);
         }
     }
 
-    fn set_sqlite_variable(&mut self, args: &DeployArgs) {
-        let files = args.sqlite_files();
+    fn set_sqlite_variable(&mut self, settings: &Settings) {
+        let files = &settings.stores.sqlite_files;
         if !files.is_empty() {
             let value = Setting::Plain(serde_json::json!(files).to_string());
             self.env.insert(SQLITE_FILES.to_owned(), value);

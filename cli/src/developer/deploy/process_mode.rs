@@ -1,26 +1,15 @@
 //! The settings and warnings of a resident guest. No I/O.
 
 use anyhow::ensure;
-use euston_builder::adapter;
-use euston_builder::project::File;
 use euston_project::{Adapter, Mode};
 
-use super::args::DeployArgs;
 use super::limits::requests_per_pod;
-
-/// `None` unless the guest is the result of an adapter that has modes.
-pub(super) fn of(args: &DeployArgs) -> Option<Mode> {
-    let project = args.project.as_ref()?;
-    project
-        .file
-        .mode()
-        .filter(|_| project.source == adapter::Output::of(&project.directory).wasm)
-}
+use super::settings::Settings;
 
 /// # Errors
 /// If the guest was built for the other mode, or a setting has no effect on it.
-pub(super) fn check(args: &DeployArgs, is_resident: bool) -> anyhow::Result<()> {
-    if let Some(mode) = of(args) {
+pub(super) fn check(settings: &Settings, is_resident: bool) -> anyhow::Result<()> {
+    if let Some(mode) = settings.mode {
         ensure!(
             is_resident == (mode == Mode::Process),
             "the guest was not built for {} mode; build it again",
@@ -28,26 +17,24 @@ pub(super) fn check(args: &DeployArgs, is_resident: bool) -> anyhow::Result<()> 
         );
     }
     ensure!(
-        !is_resident || args.sandbox_requests.is_none(),
+        !is_resident || settings.sandbox_requests.is_none(),
         "--sandbox-requests has no effect in process mode, where one sandbox serves all requests"
     );
     ensure!(
-        is_resident
-            || args
-                .project
-                .iter()
-                .all(|one| one.file.sandbox.workers.is_none()),
+        is_resident || settings.sandbox.workers.is_none(),
         "sandbox.workers requires a guest in process mode"
     );
     Ok(())
 }
 
 /// The settings under which a resident server differs from a single process.
-pub(super) fn warnings(args: &DeployArgs) -> Vec<String> {
-    let no_file = File::default();
-    let file = args.project.as_ref().map_or(&no_file, |one| &one.file);
-    let pods = args.replicas.max(file.replicas_min).max(file.replicas_max);
-    let copies = match (pods > Some(1), file.sandbox.workers > Some(1)) {
+pub(super) fn warnings(settings: &Settings) -> Vec<String> {
+    let pods = settings
+        .scaling
+        .replicas
+        .max(settings.scaling.min)
+        .max(settings.scaling.max);
+    let copies = match (pods > Some(1), settings.sandbox.workers > Some(1)) {
         (true, true) => Some("replicas and sandbox workers"),
         (true, false) => Some("replicas"),
         (false, true) => Some("sandbox workers"),
@@ -56,14 +43,14 @@ pub(super) fn warnings(args: &DeployArgs) -> Vec<String> {
     let mut all = Vec::from_iter(copies.map(|copies| {
         format!("{copies} share no memory, and each runs its own timers; keep sessions and counters in a database or bucket")
     }));
-    if args.scale_to_zero.is_some() && file.replicas_min < Some(1) {
+    if settings.scaling.to_zero.is_some() && settings.scaling.min < Some(1) {
         all.push(
             "scaling to zero ends the process, with its state in memory and its timers".to_owned(),
         );
     }
-    if file.adapter == Some(Adapter::Python)
-        && file.replicas_max > Some(1)
-        && requests_per_pod(file).is_none()
+    if settings.adapter == Some(Adapter::Python)
+        && settings.scaling.max > Some(1)
+        && requests_per_pod(settings).is_none()
     {
         all.push("the default of scaling.requests-per-pod suits only asynchronous code; set it, or sandbox.workers for a blocking application".to_owned());
     }
@@ -71,8 +58,8 @@ pub(super) fn warnings(args: &DeployArgs) -> Vec<String> {
 }
 
 /// For a project that is a handler only because of its edition.
-pub(super) fn hint(args: &DeployArgs) -> Option<&'static str> {
-    (of(args)? == Mode::Handler && args.project.as_ref()?.file.sandbox.mode.is_none()).then_some(
+pub(super) fn hint(settings: &Settings) -> Option<&'static str> {
+    (settings.mode == Some(Mode::Handler) && settings.sandbox.mode.is_none()).then_some(
         "this application runs in short-lived sandboxes, so global variables and timers do not last. Under [sandbox] in euston.toml, \
          `mode = \"process\"` runs it as one process, and `mode = \"handler\"` hides this hint",
     )
@@ -82,14 +69,9 @@ pub(super) fn hint(args: &DeployArgs) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    fn args(keys: &str) -> DeployArgs {
-        let dir = tempfile::tempdir().unwrap();
+    fn settings(keys: &str) -> Settings {
         let text = format!("build = {{ adapter = 'python', entry = 'a' }}\n{keys}");
-        std::fs::write(dir.path().join("euston.toml"), text).unwrap();
-        DeployArgs::parse_flags([dir.path()])
-            .unwrap()
-            .with_project()
-            .unwrap()
+        Settings::example(&text, "").unwrap()
     }
 
     #[test]
@@ -118,10 +100,10 @@ mod tests {
                 Some(9),
             ),
         ] {
-            let args = args(&format!(
+            let settings = settings(&format!(
                 "edition = 2\nscaling = {{{scaling}}}\nsandbox = {{{sandbox}}}"
             ));
-            let found = warnings(&args);
+            let found = warnings(&settings);
             assert_eq!(found.len(), starts.len(), "{found:?}");
             assert!(
                 found
@@ -130,7 +112,7 @@ mod tests {
                     .all(|(one, start)| one.starts_with(start)),
                 "{found:?}"
             );
-            assert_eq!(requests_per_pod(&args.project.unwrap().file), target);
+            assert_eq!(requests_per_pod(&settings), target);
         }
     }
 
@@ -141,10 +123,10 @@ mod tests {
             ("sandbox.mode = 'handler'", false, false),
             ("edition = 2", true, false),
         ] {
-            let args = args(keys);
-            check(&args, is_resident).unwrap();
-            check(&args, !is_resident).unwrap_err();
-            assert_eq!(hint(&args).is_some(), has_hint, "{keys}");
+            let settings = settings(keys);
+            check(&settings, is_resident).unwrap();
+            check(&settings, !is_resident).unwrap_err();
+            assert_eq!(hint(&settings).is_some(), has_hint, "{keys}");
         }
     }
 }

@@ -13,11 +13,11 @@ use kube::Api;
 use kube::api::LogParams;
 use tokio::time::timeout;
 
-use super::args::DeployArgs;
 use super::command_job::{self, CommandJob, Exit, RELEASE};
 use super::json::text;
 use super::logs::LINE_BYTES_MAX;
 use super::plan::Plan;
+use super::settings::Settings;
 use super::target::Target;
 use super::validate::{self, Validated};
 use super::wait::{poll_interval, reconnecting};
@@ -27,7 +27,7 @@ use crate::common::output;
 /// deletes the Job after it has written the workload, and sets the time limit for the turn.
 pub(super) async fn run<'a>(
     target: &'a Target,
-    args: &DeployArgs,
+    settings: &Settings,
     plan: &Plan,
     validated: &mut Validated,
     spinner: &ProgressBar,
@@ -44,19 +44,19 @@ pub(super) async fn run<'a>(
         name,
         application: &plan.name,
         command,
-        args,
+        settings,
         spinner,
     };
     loop {
         runner.wait_for_turn(target).await?;
-        *validated = Box::pin(validate::run(target, args, plan, &mut Vec::new())).await?;
+        *validated = Box::pin(validate::run(target, settings, plan, &mut Vec::new())).await?;
         if validated.is_unchanged {
             runner.print("The release is unchanged, so its command does not run again");
             return Ok(None);
         }
         let job = runner.attempt(target, validated).await;
         if let Some(job) = job.context("the release command failed, so nothing was deployed")? {
-            *validated = Box::pin(validate::run(target, args, plan, &mut Vec::new())).await?;
+            *validated = Box::pin(validate::run(target, settings, plan, &mut Vec::new())).await?;
             return Ok(Some(job));
         }
     }
@@ -67,7 +67,7 @@ struct Runner<'a> {
     name: String,
     application: &'a str,
     command: &'a ReleaseCommand,
-    args: &'a DeployArgs,
+    settings: &'a Settings,
     spinner: &'a ProgressBar,
 }
 
@@ -107,7 +107,7 @@ impl Runner<'_> {
         let manifest = command_job::manifest(
             &self.name,
             template,
-            self.args.timeout() + self.command.timeout,
+            self.settings.timeout() + self.command.timeout,
         );
         let Some(job) = CommandJob::create(target, &manifest).await? else {
             return Ok(None);
@@ -126,7 +126,7 @@ impl Runner<'_> {
     async fn follow(&self, target: &Target, job: &CommandJob<'_>) -> anyhow::Result<()> {
         self.print(&format!("Release command: {}", self.command.args.join(" ")));
         self.spinner.set_message("running the release command");
-        let limit = self.args.timeout();
+        let limit = self.settings.timeout();
         let pod = timeout(limit, job.started())
             .await
             .map_err(|_| anyhow!("it did not start within {limit:?}"))??;

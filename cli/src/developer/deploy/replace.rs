@@ -9,9 +9,9 @@ use euston_release::commands::{NAMED_WORKERS, RELEASE_COMMAND};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-use super::args::DeployArgs;
 use super::artifact::Artifact;
 use super::json::{items, text};
+use super::settings::Settings;
 use super::target::Target;
 use super::wait::Rollout;
 use super::workload::Workload;
@@ -20,13 +20,15 @@ use super::{apply, validate, versions};
 /// Waits for the rollout, and returns warnings. `previous` is the Deployment, which `euston deploy` created.
 pub(super) async fn run(
     target: &Target,
-    args: &DeployArgs,
+    settings: &Settings,
     Artifact { source, plan, .. }: &Artifact,
     previous: &Value,
 ) -> anyhow::Result<Vec<String>> {
     let name = &plan.name;
     ensure!(
-        args.replicas.is_none() && args.port.is_none() && args.scale_to_zero.is_none(),
+        settings.scaling.replicas.is_none()
+            && settings.port.is_none()
+            && settings.scaling.to_zero.is_none(),
         "{name} exists; only its variables can be changed together with its program"
     );
     let mut template = previous["spec"]["template"].clone();
@@ -47,7 +49,7 @@ pub(super) async fn run(
     );
     let plan = match text(&container["image"]).parse::<Reference>() {
         Ok(image) if image.host.is_none() => plan.clone().in_repository(image.name),
-        _ => apply::with_repository(target, args, plan).await,
+        _ => apply::with_repository(target, settings, plan).await,
     };
     versions::check(target, &plan).await?;
     let mut warnings = Vec::new();
@@ -58,7 +60,13 @@ pub(super) async fn run(
     images.push_untagged(&tag, source.package()).await?;
     let change = |deployment: &mut Value| {
         let template = &mut deployment["spec"]["template"];
-        set_program(template, name, &plan.image, &args.env, &data)
+        set_program(
+            template,
+            name,
+            &plan.image,
+            &settings.flag_variables.env,
+            &data,
+        )
     };
     target.update("Deployment", name, change).await?;
     images.push_tag(&tag, source.package()).await?;

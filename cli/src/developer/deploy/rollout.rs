@@ -7,10 +7,10 @@ use indicatif::ProgressBar;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::args::DeployArgs;
 use super::data::Migrations;
 use super::json::{number, text};
 use super::plan::Plan;
+use super::settings::Settings;
 use super::target::Target;
 use super::wait::Rollout;
 use super::workload::Workload;
@@ -89,30 +89,36 @@ impl Deployed {
 /// `migrated` has the scripts that ran before, which are skipped. Those that succeed are added.
 pub(super) async fn run(
     target: &Target,
-    args: &DeployArgs,
+    settings: &Settings,
     source: &Source,
     plan: &Plan,
     migrated: &mut Migrations,
 ) -> anyhow::Result<Deployed> {
     let started = Instant::now();
     // Drawn only on a terminal, and not between log lines.
-    let spinner = if args.watch {
+    let spinner = if settings.is_watched {
         ProgressBar::hidden()
     } else {
         ProgressBar::new_spinner()
     };
     let mut warnings = Vec::new();
-    let site = Box::pin(site::prepare(target, args, (source, plan), &mut warnings)).await?;
+    let site = Box::pin(site::prepare(
+        target,
+        settings,
+        (source, plan),
+        &mut warnings,
+    ))
+    .await?;
     let (source, plan) = site
         .as_ref()
         .map_or((source, plan), |(source, plan)| (source, plan));
     let work = async {
         spinner.set_message(format!("pushing to {}", target.server));
-        let plan = apply::with_repository(target, args, plan).await;
+        let plan = apply::with_repository(target, settings, plan).await;
         let plan = &plan.in_namespace(&target.namespace);
         let (mut applied, printed) = apply::run(
             target,
-            args,
+            settings,
             (source, plan),
             migrated,
             &mut warnings,
@@ -126,7 +132,7 @@ pub(super) async fn run(
             template: &applied.written["spec"]["template"],
             has_service: plan.workload.port().is_some(),
             previous: &applied.previous,
-            expects_port_soon: plan.workload.protocol().is_some() && args.timeout.is_none(),
+            expects_port_soon: plan.workload.protocol().is_some() && settings.timeout.is_none(),
         };
         let change = &applied.exposure;
         let workload = rollout.wait(target, &spinner).await.inspect_err(|_| {
@@ -145,7 +151,7 @@ pub(super) async fn run(
                 .map(|what| format!("removed the {what}")),
         );
         let exposure = objects.exposure();
-        warnings.extend(gateway::warnings(args, plan, &exposure));
+        warnings.extend(gateway::warnings(settings, plan, &exposure));
         if exposure.has_node_port() {
             warnings.extend(gateway::bypassed(
                 &plan.name,
@@ -165,7 +171,7 @@ pub(super) async fn run(
         let is_new = change.before.node_port().is_none()
             || number(&applied.previous["status"]["availableReplicas"]) == 0;
         if is_new
-            && args.node_port.is_none()
+            && settings.node_port.is_none()
             && url::node_port(&service) != 0
             && plan.workload.has_requests()
         {
@@ -209,7 +215,7 @@ pub(super) async fn run(
             printed,
         })
     };
-    let limit = args.timeout()
+    let limit = settings.timeout()
         + plan
             .release_command
             .iter()

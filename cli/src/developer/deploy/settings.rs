@@ -1,145 +1,359 @@
-//! Combines the flags with the project's `euston.toml`.
+//! Resolves the flags, the project's `euston.toml` and its edition into what the later steps read.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
-use euston_builder::project::{self, FILE, Project};
+use euston_builder::adapter;
+use euston_builder::project::{self, FILE, File, Project};
 use euston_gateway::annotations::restricts;
-use euston_project::Mode;
-use euston_project::values::Sql;
+use euston_project::values::{SecretReference, Sql, Variable};
+use euston_project::{
+    Adapter, Defaults, Edition, Events, Gateway, Mode, Protocol, ReleaseCommand, Sandbox, Worker,
+};
+use euston_spin::BucketScope;
 
-use super::args::{self, DeployArgs};
-use super::process_mode;
+use super::flags::{self, DeployArgs};
 
-impl DeployArgs {
-    /// The flags, completed by the `euston.toml` of their path if there is one.
-    pub(super) fn with_project(&self) -> anyhow::Result<Self> {
-        match Project::find(&self.path)? {
-            Some(project) => self.clone().merge(project),
-            None if project::is_site(&self.path) => self.check_folder().map(|()| self.clone()),
-            None => Ok(self.clone()),
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(300);
+
+/// A flag overrides its key, or the entry of the same name. Paths start at the current directory.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Settings {
+    /// The guest's file or manifest, or the directory of a site.
+    pub(super) path: PathBuf,
+    /// The input of the build and of the image. With a project, a deployment replaces all settings of the application.
+    pub(super) project: Option<Project>,
+    pub(super) builds: bool,
+    pub(super) is_watched: bool,
+    pub(super) name: Option<String>,
+    pub(super) namespace: Option<String>,
+    /// The kubeconfig context that the project names.
+    pub(super) context: Option<String>,
+    pub(super) repository: Option<String>,
+    pub(super) timeout: Option<Duration>,
+    pub(super) edition: Edition,
+    /// Some apply only to certain guests, which only the build shows.
+    pub(super) defaults: Defaults,
+
+    pub(super) adapter: Option<Adapter>,
+    /// `None` unless the guest is the result of an adapter that has modes.
+    pub(super) mode: Option<Mode>,
+    pub(super) sandbox: Sandbox,
+    pub(super) sandbox_requests: Option<u64>,
+    pub(super) worker: bool,
+    pub(super) has_site: bool,
+    /// The paths of `[files]`.
+    pub(super) files: Vec<String>,
+    /// The variables that the image sets.
+    pub(super) image_env: BTreeMap<String, String>,
+    pub(super) args: Vec<String>,
+    pub(super) project_variables: Variables,
+    /// They take precedence.
+    pub(super) flag_variables: Variables,
+    /// Claims and their paths.
+    pub(super) volumes: Vec<(String, String)>,
+    pub(super) release: Option<ReleaseCommand>,
+    pub(super) workers: Vec<Worker>,
+
+    pub(super) port: Option<u16>,
+    pub(super) protocol: Option<Protocol>,
+    pub(super) node_port: Option<u16>,
+    pub(super) domains: Vec<String>,
+    pub(super) public: bool,
+    pub(super) gateway: Gateway,
+
+    /// Without the edition's default, as is the next.
+    pub(super) rollout_check: bool,
+    pub(super) protect_event_paths: bool,
+    pub(super) events: Option<Events>,
+    /// Annotations, by the name of the subscription or schedule.
+    pub(super) subscription_annotations: BTreeMap<String, BTreeMap<String, String>>,
+    pub(super) schedule_annotations: BTreeMap<String, BTreeMap<String, String>>,
+    pub(super) subjects: Vec<String>,
+    pub(super) consumer_group: Option<String>,
+
+    pub(super) scaling: Scaling,
+    pub(super) limits: Limits,
+    pub(super) stores: Stores,
+}
+
+/// The sources of the container's environment, whose files are read after the build.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Variables {
+    /// Where their paths start.
+    pub(super) directory: PathBuf,
+    pub(super) env_files: Vec<PathBuf>,
+    pub(super) env: Vec<(String, String)>,
+    pub(super) spin: Vec<Variable>,
+    pub(super) secrets: Vec<SecretReference>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Scaling {
+    pub(super) replicas: Option<i32>,
+    pub(super) to_zero: Option<Duration>,
+    pub(super) min: Option<i32>,
+    pub(super) max: Option<i32>,
+    pub(super) requests_per_pod: Option<i32>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Limits {
+    pub(super) memory: Option<String>,
+    pub(super) cpu: Option<String>,
+    pub(super) request_timeout: Option<Duration>,
+    pub(super) requests_at_once: Option<u32>,
+    pub(super) grace_period: Option<Duration>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Stores {
+    pub(super) buckets: Vec<String>,
+    pub(super) bucket_scope: Option<BucketScope>,
+    /// Whether the flag has changed it.
+    pub(super) has_scope_flag: bool,
+    /// Labels of databases, and their directories.
+    pub(super) migrations: Vec<(String, PathBuf)>,
+    pub(super) sqlite: Vec<Sql>,
+    /// Labels and their databases.
+    pub(super) databases: Vec<(String, String)>,
+    /// The label of the database that takes each file's place.
+    pub(super) sqlite_files: BTreeMap<String, String>,
+    pub(super) local_data: bool,
+    pub(super) runtime_config_file: Option<PathBuf>,
+}
+
+impl Settings {
+    /// Reads the `euston.toml` of the flags' path, if there is one.
+    pub(super) fn read(flags: &DeployArgs) -> anyhow::Result<Self> {
+        let project = Project::find(&flags.path)?;
+        if project.is_none() && project::is_site(&flags.path) {
+            check_folder(flags)?;
         }
+        Self::new(flags.clone(), project)
     }
 
-    /// Refuses the folder of a project's site. A copy without the project's settings needs a name, and no protection to lose.
-    fn check_folder(&self) -> anyhow::Result<()> {
-        let (folder, written) = (self.path.canonicalize()?, std::path::absolute(&self.path)?);
-        // They differ for a link, and for `../dist`.
-        for dir in folder.ancestors().chain(written.ancestors()) {
-            let Some(Project { file, .. }) = Project::find(dir)? else {
-                continue;
-            };
-            let site = file
-                .site
-                .as_ref()
-                .and_then(|site| dir.join(&site.directory).canonicalize().ok());
-            let overlaps =
-                site.is_some_and(|site| folder.starts_with(&site) || site.starts_with(&folder));
-            let is_private = file
-                .gateway
-                .annotations
-                .iter()
-                .any(|(key, value)| restricts(key, value));
-            ensure!(
-                !overlaps || self.name.is_some() && !is_private,
-                "{} has the site of the project {}, and would be deployed without the {} in its {FILE}; run `euston deploy {}`",
-                self.path.display(),
-                file.name.as_deref().unwrap_or("around it"),
-                if is_private {
-                    "authentication"
-                } else {
-                    "settings"
-                },
-                dir.display()
-            );
-        }
-        Ok(())
-    }
-
-    /// A flag overrides its key, or the entry of the same name. Variables are combined when their files are read.
-    fn merge(mut self, project: Project) -> anyhow::Result<Self> {
-        let (file, directory) = (project.file.base.clone(), &project.directory);
-        let repository = file.repository.as_deref().map(args::repository).transpose();
+    fn new(flags: DeployArgs, project: Option<Project>) -> anyhow::Result<Self> {
+        let mut file = project
+            .as_ref()
+            .map(|one| one.file.clone())
+            .unwrap_or_default();
+        let directory = project
+            .as_ref()
+            .map(|one| one.directory.clone())
+            .unwrap_or_default();
+        let path = project
+            .as_ref()
+            .map_or(&flags.path, |one| &one.source)
+            .clone();
+        let mode = file
+            .mode()
+            .filter(|_| path == adapter::Output::of(&directory).wasm);
+        let (stores, defaults) = (Stores::new(&flags, &file, &directory)?, file.defaults);
+        let base = std::mem::take(&mut file.base);
+        let repository = base
+            .repository
+            .as_deref()
+            .map(flags::repository)
+            .transpose();
         let repository = repository.map_err(|why| anyhow!("{FILE}: repository: {why}"))?;
-        let config = file.runtime_config_file.map(|path| directory.join(path));
-        self.path.clone_from(&project.source);
-        self.name = self.name.or(file.name);
-        self.namespace = self.namespace.or(file.namespace);
-        self.repository = self.repository.or(repository);
-        self.replicas = self.replicas.or(file.replicas);
-        self.scale_to_zero = self.scale_to_zero.or(file.scale_to_zero);
-        self.sandbox_requests = self.sandbox_requests.or(file.sandbox_requests);
-        self.port = self.port.or(file.port);
-        self.protocol = self.protocol.or(project.file.protocol);
-        self.node_port = self.node_port.or(file.node_port);
-        self.runtime_config_file = self.runtime_config_file.or(config);
-        self.bucket_scope = self.bucket_scope.or(file.bucket_scope);
-        self.timeout = self.timeout.or(file.timeout);
-        self.local_data |= file.local_data;
-        if self.domain.is_empty() {
-            self.domain = file.domains;
+        let of_edition = defaults
+            .sandbox_requests
+            .filter(|_| mode == Some(Mode::Handler));
+        let or = |flag: Vec<String>, key| if flag.is_empty() { key } else { flag };
+        file.gateway.https_only |= defaults.https_only;
+        Ok(Self {
+            path,
+            builds: !flags.no_build,
+            is_watched: flags.watch,
+            name: flags.name.or(base.name),
+            namespace: flags.namespace.or(base.namespace),
+            context: base.context,
+            repository: flags.repository.or(repository),
+            timeout: flags.timeout.or(base.timeout),
+            edition: file.edition,
+            defaults,
+            adapter: file.adapter,
+            mode,
+            sandbox: file.sandbox,
+            sandbox_requests: flags
+                .sandbox_requests
+                .or(base.sandbox_requests)
+                .or(of_edition),
+            worker: file.worker,
+            has_site: file.site.is_some(),
+            files: file.files.into_iter().map(|(path, _)| path).collect(),
+            image_env: file.image.env,
+            args: or(flags.args, base.args),
+            project_variables: Variables {
+                directory,
+                env_files: base.env_files,
+                env: base.env,
+                spin: base.variables,
+                secrets: base.secrets,
+            },
+            flag_variables: Variables {
+                directory: PathBuf::new(),
+                env_files: flags.env_file,
+                env: flags.env,
+                spin: flags.variable,
+                secrets: flags.secret,
+            },
+            volumes: merged(flags.volume, base.volumes, |(_, path)| path),
+            release: file.release,
+            workers: file.workers,
+            port: flags.port.or(base.port),
+            protocol: flags.protocol.or(file.protocol),
+            node_port: flags.node_port.or(base.node_port),
+            domains: or(flags.domain, base.domains),
+            public: flags.public,
+            gateway: file.gateway,
+            rollout_check: base.rollout_check,
+            protect_event_paths: file.protect_event_paths,
+            events: base.events,
+            subscription_annotations: file.subscription_annotations,
+            schedule_annotations: file.schedule_annotations,
+            subjects: file.subjects,
+            consumer_group: file.consumer_group,
+            scaling: Scaling {
+                replicas: flags.replicas.or(base.replicas),
+                to_zero: flags.scale_to_zero.or(base.scale_to_zero),
+                min: base.replicas_min,
+                max: base.replicas_max,
+                requests_per_pod: base.requests_per_pod,
+            },
+            limits: Limits {
+                memory: base.memory,
+                cpu: base.cpu,
+                request_timeout: base.request_timeout,
+                requests_at_once: file.requests_at_once,
+                grace_period: file.grace_period,
+            },
+            stores,
+            project,
+        })
+    }
+
+    pub(super) fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(TIMEOUT_DEFAULT)
+    }
+
+    /// With empty `keys`, there is no project.
+    #[cfg(test)]
+    pub(super) fn example(keys: &str, flags: &str) -> anyhow::Result<Self> {
+        let dir = tempfile::tempdir()?;
+        if !keys.is_empty() {
+            std::fs::write(dir.path().join(FILE), keys)?;
+            std::fs::write(dir.path().join(euston_spin::MANIFEST_FILE), "")?;
         }
-        if self.args.is_empty() {
-            self.args = file.args;
-        }
-        self.bucket.extend(file.buckets);
-        for (claim, path) in file.volumes {
-            if self.volume.iter().all(|(_, other)| *other != path) {
-                self.volume.push((claim, path));
-            }
-        }
-        for (label, name) in file.databases {
-            if self.database.iter().all(|(other, _)| *other != label) {
-                self.database.push((label, name));
-            }
-        }
-        let scripts = file.sqlite.into_iter().map(|sql| match sql {
+        let mut flags = DeployArgs::parse_flags(flags.split_whitespace())?;
+        flags.path = dir.path().to_owned();
+        Self::read(&flags)
+    }
+}
+
+impl Stores {
+    fn new(flags: &DeployArgs, file: &File, directory: &Path) -> anyhow::Result<Self> {
+        let scripts = file.sqlite.iter().cloned().map(|sql| match sql {
             Sql::File { path, label } => Sql::File {
                 path: directory.join(path),
                 label,
             },
             statement => statement,
         });
-        self.sqlite = scripts.chain(self.sqlite).collect();
+        let migrations = file.migrations.iter();
+        let config = file
+            .runtime_config_file
+            .as_ref()
+            .map(|path| directory.join(path));
+        let stores = Self {
+            buckets: [&flags.bucket[..], &file.buckets].concat(),
+            bucket_scope: flags.bucket_scope.or(file.bucket_scope),
+            has_scope_flag: flags.bucket_scope.is_some() && flags.bucket_scope != file.bucket_scope,
+            migrations: migrations
+                .map(|(label, dir)| (label.clone(), directory.join(dir)))
+                .collect(),
+            sqlite: scripts.chain(flags.sqlite.clone()).collect(),
+            databases: merged(
+                flags.database.clone(),
+                file.databases.clone(),
+                |(label, _)| label,
+            ),
+            sqlite_files: file.sqlite_files.iter().cloned().collect(),
+            local_data: flags.local_data || file.local_data,
+            runtime_config_file: flags.runtime_config_file.clone().or(config),
+        };
         ensure!(
-            !self.local_data
-                || (self.sqlite.is_empty()
-                    && self.database.is_empty()
-                    && project.file.sqlite_files.is_empty()),
+            !stores.local_data
+                || (stores.sqlite.is_empty()
+                    && stores.databases.is_empty()
+                    && stores.sqlite_files.is_empty()),
             "local data cannot be combined with SQL scripts, SQLite files or shared databases; see [stores] in {FILE}"
         );
-        self.project = Some(project);
-        if process_mode::of(&self) == Some(Mode::Process) {
-            // Before a long build.
-            process_mode::check(&self, true)?;
+        Ok(stores)
+    }
+}
+
+/// The flags' entries, and then those of the project that have another name.
+fn merged<T>(mut flags: Vec<T>, keys: Vec<T>, name: fn(&T) -> &String) -> Vec<T> {
+    for entry in keys {
+        if flags.iter().all(|other| name(other) != name(&entry)) {
+            flags.push(entry);
         }
-        Ok(self)
     }
+    flags
+}
 
-    /// The label of the database that takes each file's place.
-    pub(super) fn sqlite_files(&self) -> std::collections::BTreeMap<&str, &str> {
-        let files = self
-            .project
+/// Refuses the folder of a project's site. A copy without the project's settings needs a name, and no protection to lose.
+fn check_folder(flags: &DeployArgs) -> anyhow::Result<()> {
+    let (folder, written) = (
+        flags.path.canonicalize()?,
+        std::path::absolute(&flags.path)?,
+    );
+    // They differ for a link, and for `../dist`.
+    for dir in folder.ancestors().chain(written.ancestors()) {
+        let Some(Project { file, .. }) = Project::find(dir)? else {
+            continue;
+        };
+        let site = file
+            .site
+            .as_ref()
+            .and_then(|site| dir.join(&site.directory).canonicalize().ok());
+        let overlaps =
+            site.is_some_and(|site| folder.starts_with(&site) || site.starts_with(&folder));
+        let is_private = file
+            .gateway
+            .annotations
             .iter()
-            .flat_map(|project| &project.file.sqlite_files);
-        files.map(|(path, label)| (&**path, &**label)).collect()
+            .any(|(key, value)| restricts(key, value));
+        ensure!(
+            !overlaps || flags.name.is_some() && !is_private,
+            "{} has the site of the project {}, and would be deployed without the {} in its {FILE}; run `euston deploy {}`",
+            flags.path.display(),
+            file.name.as_deref().unwrap_or("around it"),
+            if is_private {
+                "authentication"
+            } else {
+                "settings"
+            },
+            dir.display()
+        );
     }
-
-    /// The kubeconfig context that the project names.
-    pub(super) fn context(&self) -> Option<&str> {
-        self.project.as_ref()?.file.context.as_deref()
-    }
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::path::Path;
 
     use super::*;
 
-    fn settings(path: &Path, flags: &str) -> anyhow::Result<DeployArgs> {
+    fn settings(path: &Path, flags: &str) -> anyhow::Result<Settings> {
         let mut args = DeployArgs::parse_flags(flags.split_whitespace())?;
         args.path = path.to_owned();
-        args.with_project()
+        Settings::read(&args)
     }
 
     #[test]
@@ -182,13 +396,13 @@ mod tests {
         let args = settings(dir, flags).unwrap();
         assert_eq!((args.name.as_deref(), args.port), (Some("shop"), Some(82)));
         assert_eq!(args.path, dir.join("a.wasm"));
-        assert_eq!(args.domain, ["b.test"]);
+        assert_eq!(args.domains, ["b.test"]);
         assert_eq!(
-            format!("{:?}", args.volume),
+            format!("{:?}", args.volumes),
             r#"[("three", "/a"), ("two", "/b")]"#
         );
         assert!(
-            matches!(&args.sqlite[..], [Sql::File { path, .. }, Sql::Statement(_)] if *path == dir.join("a.sql"))
+            matches!(&args.stores.sqlite[..], [Sql::File { path, .. }, Sql::Statement(_)] if *path == dir.join("a.sql"))
         );
         assert!(settings(dir, "--local-data").is_err());
     }

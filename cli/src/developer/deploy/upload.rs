@@ -5,9 +5,10 @@ use euston_builder::project::NAME_LABEL;
 use euston_dashboard::Upload;
 use serde_json::{Value, json};
 
-use super::args::DeployArgs;
 use super::artifact::Artifact;
 use super::data::Migrations;
+use super::flags::DeployArgs;
+use super::settings::Settings;
 use super::target::Target;
 use super::{replace, rollout};
 use crate::common::cluster::Connection;
@@ -22,28 +23,32 @@ pub(crate) async fn run(
     server: String,
     upload: Upload,
 ) -> anyhow::Result<Value> {
-    let mut args = DeployArgs::parse_flags(upload.flags).map_err(|error| {
+    let mut flags = DeployArgs::parse_flags(upload.flags).map_err(|error| {
         let text = error.to_string();
         let line = text.lines().next().unwrap_or_default();
         anyhow!("{}", line.trim_start_matches("error: "))
     })?;
     let dir = tempfile::tempdir().context("cannot store the upload")?;
-    let name = args.name.as_deref().context("a name is required")?;
-    args.path = dir.path().join(format!("{name}.wasm"));
-    let written = tokio::fs::write(&args.path, upload.wasm).await;
+    let name = flags.name.as_deref().context("a name is required")?;
+    flags.path = dir.path().join(format!("{name}.wasm"));
+    let written = tokio::fs::write(&flags.path, upload.wasm).await;
     written.context("cannot store the upload")?;
-    let artifact = Artifact::load(&args).await.map_err(|error| {
+    let settings = Settings::read(&flags)?;
+    let artifact = Artifact::load(&settings).await.map_err(|error| {
         // The temporary directory means nothing to the user.
         let prefix = format!("{}/", dir.path().display());
         anyhow!(output::sentence(&error).replace(&prefix, ""))
     })?;
-    let target = Target::new(Connection::new(client, server), args.namespace.as_deref());
+    let target = Target::new(
+        Connection::new(client, server),
+        settings.namespace.as_deref(),
+    );
     let (source, plan) = (&artifact.source, &artifact.plan);
-    let (name, limit) = (&plan.name, args.timeout());
+    let (name, limit) = (&plan.name, settings.timeout());
     let work = async {
         let existing = target.get("Deployment", name).await?;
         if existing["metadata"]["labels"][NAME_LABEL] == *name {
-            let warnings = replace::run(&target, &args, &artifact, &existing).await?;
+            let warnings = replace::run(&target, &settings, &artifact, &existing).await?;
             return anyhow::Ok(Some(warnings));
         }
         Ok(None)
@@ -56,7 +61,8 @@ pub(crate) async fn run(
             (app, warnings)
         }
         None => {
-            let result = rollout::run(&target, &args, source, plan, &mut Migrations::new()).await?;
+            let result =
+                rollout::run(&target, &settings, source, plan, &mut Migrations::new()).await?;
             (json!(result), result.warnings)
         }
     };

@@ -12,10 +12,10 @@ use euston_release::{Https, NodePort, RELEASE, REQUEST, Request, tls_secret};
 use euston_spin::BucketScope;
 use serde_json::{Value, json};
 
-use super::args::DeployArgs;
 use super::json::{number, text};
 use super::manifests::Release;
 use super::plan::Plan;
+use super::settings::Settings;
 use super::target::Target;
 use super::variables::Setting;
 use super::workload::Workload;
@@ -83,23 +83,20 @@ impl Existing {
 /// Changes nothing in the cluster.
 pub(super) async fn run(
     target: &Target,
-    args: &DeployArgs,
+    settings: &Settings,
     plan: &Plan,
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<Validated> {
     let name = &plan.name;
     versions::check(target, plan).await?;
     let existing = Existing::read(target, plan).await?;
-    check_references(target, args, plan).await?;
+    check_references(target, settings, plan).await?;
     let current = current_replicas(&existing.deployment).filter(|_| plan.workload.kind() != "Job");
     let objects = exposure::read(target, name).await?;
     let events =
-        events::Changes::prepare(target, plan, args, &existing.deployment, warnings).await?;
-    let is_protected = plan.workload.port().is_some()
-        && args
-            .project
-            .as_ref()
-            .is_some_and(|one| one.file.protect_event_paths);
+        events::Changes::prepare(target, plan, settings, &existing.deployment, warnings).await?;
+    let is_protected =
+        plan.workload.port().is_some() && plan.workload.protects_event_paths(settings);
     let draining_paths = events
         .as_ref()
         .filter(|_| is_protected)
@@ -111,17 +108,13 @@ pub(super) async fn run(
         ));
     }
     let https = domains::prepare(target, plan, &objects.ingress).await?;
-    let wants_https = args
-        .project
-        .as_ref()
-        .is_some_and(|one| one.file.gateway.https_only);
-    if wants_https && https == Https::Off && !plan.domains.is_empty() {
+    if settings.gateway.https_only && https == Https::Off && !plan.domains.is_empty() {
         warnings.push(format!(
             "gateway.https-only has no effect without a certificate; give the servers --acme-directory, or create the Secret {}, and deploy again",
             tls_secret(name)
         ));
     }
-    if let Some(service) = gateway::auth_service(args, &target.namespace)
+    if let Some(service) = gateway::auth_service(settings, &target.namespace)
         && target.get("Service", &service).await?.is_null()
     {
         warnings.push(format!(
@@ -130,13 +123,15 @@ pub(super) async fn run(
     }
     let release = Release {
         plan,
-        settings: args,
-        exposure: gateway::exposure(args, plan, https, &objects)?,
+        settings,
+        exposure: gateway::exposure(settings, plan, https, &objects)?,
         draining_paths,
-        events: events.as_ref().map(|_| events::declarations(plan, args)),
-        replicas: args.replicas.or(current).unwrap_or(1).max(1),
+        events: events
+            .as_ref()
+            .map(|_| events::declarations(plan, settings)),
+        replicas: settings.scaling.replicas.or(current).unwrap_or(1).max(1),
         data: data_annotations(target, plan, existing.workload(), warnings).await?,
-        scope: bucket_scope(target, args, plan, existing.workload(), warnings).await?,
+        scope: bucket_scope(target, settings, plan, existing.workload(), warnings).await?,
     };
     let (mut workload, current_port) = (release.workload()?, objects.node_port());
     if let Some(command) = &plan.release_command {
@@ -156,7 +151,7 @@ pub(super) async fn run(
     .await?;
     if !exposure.is_derived
         || exposure.is_empty()
-            && is_only_declared(target, args, &workload, &existing.deployment).await?
+            && is_only_declared(target, settings, &workload, &existing.deployment).await?
     {
         annotate(&mut workload["spec"]["template"], RELEASE, None);
     }
@@ -167,11 +162,14 @@ pub(super) async fn run(
     if existing.obsolete.contains(&plan.workload.kind()) {
         trial["metadata"]["name"] = format!("{name:.55}-dry-run").into();
     }
-    let accepted = write(target, args, &trial, true).await?;
+    let accepted = write(target, settings, &trial, true).await?;
     if let Some(secret) = release.secret() {
         target.apply(&secret, true).await?;
     }
-    if let Some(port) = args.node_port.filter(|port| Some(*port) != current_port) {
+    if let Some(port) = settings
+        .node_port
+        .filter(|port| Some(*port) != current_port)
+    {
         url::ensure_free(target, port.into()).await?;
     }
     workers::validate(target, plan, &workload["spec"]["template"]).await?;
@@ -206,7 +204,7 @@ async fn request(
 /// Whether only the annotation would replace the pods of a Deployment that 0.3.0 created.
 async fn is_only_declared(
     target: &Target,
-    args: &DeployArgs,
+    settings: &Settings,
     workload: &Value,
     live: &Value,
 ) -> anyhow::Result<bool> {
@@ -216,32 +214,32 @@ async fn is_only_declared(
     }
     let mut without = workload.clone();
     annotate(&mut without["spec"]["template"], RELEASE, None);
-    Ok(write(target, args, &without, true).await?["spec"]["template"] == *template)
+    Ok(write(target, settings, &without, true).await?["spec"]["template"] == *template)
 }
 
 /// Creates or updates the workload, and returns the result.
 pub(super) async fn write(
     target: &Target,
-    args: &DeployArgs,
+    settings: &Settings,
     workload: &Value,
     dry_run: bool,
 ) -> anyhow::Result<Value> {
     if workload["kind"] == "Job" {
         return target.apply(workload, dry_run).await;
     }
-    let patch = |live: &Value| reset::patch(workload, live, args.project.is_some());
+    let patch = |live: &Value| reset::patch(workload, live, settings.project.is_some());
     target.apply_or_merge(workload, patch, dry_run).await
 }
 
-async fn check_references(target: &Target, args: &DeployArgs, plan: &Plan) -> anyhow::Result<()> {
-    for (claim, path) in &args.volume {
+async fn check_references(target: &Target, settings: &Settings, plan: &Plan) -> anyhow::Result<()> {
+    for (claim, path) in &settings.volumes {
         let found = target.get("PersistentVolumeClaim", claim).await?;
         ensure!(
             !found.is_null(),
             "volume {path}: PersistentVolumeClaim {claim} does not exist"
         );
     }
-    if let Some(secret) = gateway::password_secret(args) {
+    if let Some(secret) = gateway::password_secret(settings) {
         let (found, namespace) = (target.get("Secret", secret).await?, &target.namespace);
         let has = |key: &str| found["data"][key].is_string();
         ensure!(
@@ -282,15 +280,15 @@ pub(super) async fn data_annotations(
 /// `previous` is the existing workload, or null.
 async fn bucket_scope(
     target: &Target,
-    args: &DeployArgs,
+    settings: &Settings,
     plan: &Plan,
     previous: &Value,
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<BucketScope> {
     let before = buckets::scope_of(previous);
-    let scope = match args.bucket_scope {
+    let scope = match settings.stores.bucket_scope {
         None if previous.is_null() => {
-            super::first_scope::choose(target, args, plan, warnings).await?
+            super::first_scope::choose(target, settings, plan, warnings).await?
         }
         given => given.unwrap_or(before),
     };
@@ -307,7 +305,10 @@ async fn bucket_scope(
         ));
     }
     let added = buckets::added(plan, previous);
-    if args.bucket_scope.is_none() && scope == BucketScope::Namespace && !added.is_empty() {
+    if settings.stores.bucket_scope.is_none()
+        && scope == BucketScope::Namespace
+        && !added.is_empty()
+    {
         // The warning is optional, and a user may lack the right to list.
         let deployments = target.list("Deployment", "").await.unwrap_or_default();
         warnings.extend(buckets::sharing(&plan.name, &added, &deployments));

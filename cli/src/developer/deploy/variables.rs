@@ -9,7 +9,7 @@ use euston_project::env_file::{self, EnvFile, Outside};
 use euston_project::values::{SecretReference, Variable};
 use euston_spin::{App, variable_env_name};
 
-use super::args::DeployArgs;
+use super::settings::{Settings, Variables};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Setting {
@@ -34,7 +34,7 @@ struct Loader<'a> {
 
 /// Also returns warnings, and adds the files that it reads to `inputs`. Flags override the project.
 pub(super) fn load(
-    args: &DeployArgs,
+    settings: &Settings,
     app: Option<&App>,
     inputs: &mut Vec<PathBuf>,
 ) -> anyhow::Result<(Environment, Vec<String>)> {
@@ -45,31 +45,28 @@ pub(super) fn load(
         from_files: BTreeMap::new(),
         warnings: Vec::new(),
     };
-    if let Some(project) = &args.project {
-        let file = &project.file;
-        let sources = (&file.env[..], &file.variables[..], &file.secrets[..]);
-        loader.add(&project.directory, &file.env_files, sources)?;
-    }
-    let sources = (&args.env[..], &args.variable[..], &args.secret[..]);
-    loader.add(Path::new(""), &args.env_file, sources)?;
+    loader.add(&settings.project_variables)?;
+    loader.add(&settings.flag_variables)?;
     Ok((loader.env, loader.warnings))
 }
 
 impl Loader<'_> {
     /// Later sources take precedence.
-    fn add(
-        &mut self,
-        directory: &Path,
-        env_files: &[PathBuf],
-        (env, variables, secrets): (&[(String, String)], &[Variable], &[SecretReference]),
-    ) -> anyhow::Result<()> {
+    fn add(&mut self, sources: &Variables) -> anyhow::Result<()> {
+        let Variables {
+            directory,
+            env_files,
+            env,
+            spin,
+            secrets,
+        } = sources;
         for path in env_files {
             self.add_env_file(&directory.join(path))?;
         }
         for (name, value) in env {
             self.env.insert(name.clone(), Setting::Plain(value.clone()));
         }
-        for variable in variables {
+        for variable in spin {
             match variable {
                 Variable::Literal(name, value) => self.set_variable(name, value.clone())?,
                 Variable::File(name, path) => {
@@ -197,9 +194,9 @@ mod tests {
         let flags = flags
             .split(' ')
             .map(|flag| flag.replace("DIR", dir.to_str().unwrap()));
-        let args = DeployArgs::parse_flags(flags).unwrap();
+        let flags = crate::developer::deploy::flags::DeployArgs::parse_flags(flags).unwrap();
         let mut inputs = Vec::new();
-        let (env, warnings) = load(&args.with_project().unwrap(), None, &mut inputs).unwrap();
+        let (env, warnings) = load(&Settings::read(&flags).unwrap(), None, &mut inputs).unwrap();
         assert!(
             matches!(&warnings[..], [one] if one.contains("b.env: line 2: `#`")),
             "{warnings:?}"

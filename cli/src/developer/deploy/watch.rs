@@ -13,13 +13,14 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::args::DeployArgs;
 use super::artifact::Artifact;
 use super::changes::{Snapshot, Watched};
 use super::command_job::{RELEASE, RUN};
 use super::data::Migrations;
+use super::flags::DeployArgs;
+use super::settings::Settings;
 use super::target::Target;
-use super::{edition, logs, manifests, rollout};
+use super::{logs, manifests, rollout};
 use crate::common::cluster::{self, Connection};
 use crate::common::global::Global;
 use crate::common::output;
@@ -41,7 +42,7 @@ struct Built {
 struct Watcher<'a> {
     flags: &'a DeployArgs,
     /// The settings at the start, which selected the cluster and namespace.
-    first: &'a DeployArgs,
+    first: &'a Settings,
     global: &'a Global,
     connection: Connection,
     target: Target,
@@ -61,7 +62,7 @@ struct Watcher<'a> {
 /// is awaited.
 pub(super) async fn run(
     flags: &DeployArgs,
-    first: &DeployArgs,
+    first: &Settings,
     global: &Global,
     connection: Connection,
 ) -> anyhow::Result<()> {
@@ -127,13 +128,13 @@ impl Watcher<'_> {
     async fn update(&mut self) -> anyhow::Result<(Inputs, Option<anyhow::Error>)> {
         loop {
             let before = self.inputs();
-            let mut args = match self.settings() {
-                Ok((args, build)) => {
+            let settings = match self.settings() {
+                Ok((settings, build)) => {
                     if self.build(build).await {
                         // The build wrote the inputs, and the settings may have changed meanwhile.
                         continue;
                     }
-                    args
+                    settings
                 }
                 Err(error) => {
                     self.built = None;
@@ -143,15 +144,15 @@ impl Watcher<'_> {
             if self.built.as_ref().is_some_and(|built| !built.succeeded) {
                 return Ok((before, None));
             }
-            let loaded = edition::load(&mut args)
+            let loaded = Artifact::load(&settings)
                 .await
-                .and_then(|artifact| Ok((manifests::plain(&artifact.plan, &args)?, artifact)));
+                .and_then(|artifact| Ok((manifests::plain(&artifact.plan, &settings)?, artifact)));
             match loaded {
                 Ok((_, artifact)) if artifact.inputs != self.inputs => {
                     self.inputs = artifact.inputs
                 }
                 Ok((objects, artifact)) => {
-                    self.deploy(&args, &artifact, objects, &before).await?;
+                    self.deploy(&settings, &artifact, objects, &before).await?;
                     return Ok((before, None));
                 }
                 Err(error) => return Ok((before, Some(error))),
@@ -159,14 +160,15 @@ impl Watcher<'_> {
         }
     }
 
-    fn settings(&self) -> anyhow::Result<(DeployArgs, Option<Build>)> {
-        let args = self.flags.with_project()?;
+    fn settings(&self) -> anyhow::Result<(Settings, Option<Build>)> {
+        let settings = Settings::read(self.flags)?;
         ensure!(
-            (args.context(), &args.namespace) == (self.first.context(), &self.first.namespace),
+            (&settings.context, &settings.namespace)
+                == (&self.first.context, &self.first.namespace),
             "{FILE} now names another context or namespace; start the command again to deploy there"
         );
-        let build = super::build::of(&args)?;
-        Ok((args, build))
+        let build = super::build::of(&settings)?;
+        Ok((settings, build))
     }
 
     /// Returns whether it ran.
@@ -212,7 +214,7 @@ impl Watcher<'_> {
     /// Fails only if stdout is closed.
     async fn deploy(
         &mut self,
-        args: &DeployArgs,
+        settings: &Settings,
         artifact: &Artifact,
         objects: Vec<Value>,
         inputs: &Inputs,
@@ -238,7 +240,7 @@ impl Watcher<'_> {
         artifact.print_warnings();
         let mut migrated = std::mem::take(&mut self.migrated);
         let result = tokio::select! {
-            result = Box::pin(rollout::run(&self.target, args, source, plan, &mut migrated)) => Some(result),
+            result = Box::pin(rollout::run(&self.target, settings, source, plan, &mut migrated)) => Some(result),
             // The next deployment would have to wait for an abandoned release command.
             () = self.changed(inputs), if plan.release_command.is_none() => None,
         };

@@ -1,12 +1,11 @@
 //! Chooses the type of workload for a guest, and refuses the settings that would have no effect on it. No I/O.
 
 use anyhow::{bail, ensure};
-use euston_builder::project::File;
-use euston_project::Protocol;
+use euston_project::{Events, Protocol};
 use euston_release::HttpProtocol;
 use euston_spin::App;
 
-use super::args::DeployArgs;
+use super::settings::Settings;
 
 #[derive(Clone, Copy)]
 pub(super) enum Guest<'a> {
@@ -37,28 +36,29 @@ pub(super) enum Workload {
 }
 
 impl Workload {
-    pub(super) fn new(args: &DeployArgs, guest: Guest) -> anyhow::Result<Self> {
-        let no_file = File::default();
-        let file = args.project.as_ref().map_or(&no_file, |one| &one.file);
+    pub(super) fn new(settings: &Settings, guest: Guest) -> anyhow::Result<Self> {
         let workload = match guest {
             Guest::Spin(app) if !app.command.is_empty() => Self::Job,
             Guest::Spin(app) if !app.trigger_types().contains(&euston_spin::HTTP) => Self::Worker,
-            Guest::Resident if file.worker => Self::Daemon,
+            Guest::Resident if settings.worker => Self::Daemon,
             Guest::Spin(_) | Guest::HttpHandler | Guest::Resident | Guest::Site => {
-                Self::Http(args.port.unwrap_or(80))
+                Self::Http(settings.port.unwrap_or(80))
             }
             Guest::MessageHandler => Self::Worker,
-            Guest::Command => match (args.port, args.protocol.or(file.defaults.protocol)) {
+            Guest::Command => match (
+                settings.port,
+                settings.protocol.or(settings.defaults.protocol),
+            ) {
                 (Some(port), Some(Protocol::Http)) => Self::Server(port, HttpProtocol::Http),
                 (Some(port), Some(Protocol::Grpc)) => Self::Server(port, HttpProtocol::Grpc),
                 (Some(port), _) => Self::Tcp(port),
-                (None, _) if file.worker => Self::Daemon,
+                (None, _) if settings.worker => Self::Daemon,
                 (None, _) => Self::Job,
             },
         };
-        workload.check_address(args, file)?;
-        workload.check_requests(args, file)?;
-        workload.check_triggers(args, file, guest)?;
+        workload.check_address(settings)?;
+        workload.check_requests(settings)?;
+        workload.check_triggers(settings, guest)?;
         Ok(workload)
     }
 
@@ -94,6 +94,30 @@ impl Workload {
         self.has_requests() || self == Self::Worker
     }
 
+    /// With the edition's default. During a check, most requests under `--watch` would still get the previous edit.
+    pub(super) fn has_rollout_check(self, settings: &Settings) -> bool {
+        settings.rollout_check
+            || settings.defaults.rollout_check && !settings.is_watched && self.can_be_checked()
+    }
+
+    /// With the edition's default.
+    pub(super) fn protects_event_paths(self, settings: &Settings) -> bool {
+        settings.protect_event_paths
+            || settings.defaults.protect_event_paths && matches!(self, Self::Http(_))
+    }
+
+    /// The warning if that default cannot apply.
+    pub(super) fn unprotected_paths(self, settings: &Settings) -> Option<String> {
+        let has_paths = |all: &Events| !all.subscriptions.is_empty() || !all.schedules.is_empty();
+        let is_wanted = settings.defaults.protect_event_paths
+            && settings.events.as_ref().is_some_and(has_paths);
+        (is_wanted && !matches!(self, Self::Http(_))).then(|| {
+            "any client can call the paths in [events], because the guest listens on its own socket; \
+             set `protect-event-paths = false` to accept that"
+                .to_owned()
+        })
+    }
+
     pub(super) fn kind(self) -> &'static str {
         match self {
             Self::Job => "Job",
@@ -110,32 +134,32 @@ impl Workload {
         }
     }
 
-    fn check_address(self, args: &DeployArgs, file: &File) -> anyhow::Result<()> {
+    fn check_address(self, settings: &Settings) -> anyhow::Result<()> {
         ensure!(
-            self != Self::Daemon || (args.port.is_none() && file.site.is_none()),
+            self != Self::Daemon || (settings.port.is_none() && !settings.has_site),
             "`worker` serves nothing, so it takes no port and no [static]"
         );
         ensure!(
-            self.port().is_some() || args.port.or(args.node_port).is_none(),
+            self.port().is_some() || settings.port.or(settings.node_port).is_none(),
             "the guest has no port to expose; it must handle HTTP, or be a command with --port"
         );
         ensure!(
-            args.domain.is_empty() || self.port().is_some(),
+            settings.domains.is_empty() || self.port().is_some(),
             "a domain requires a guest that serves HTTP{}",
             self.remedy()
         );
         ensure!(
-            args.protocol.is_none() || self.socket_port().is_some(),
+            settings.protocol.is_none() || self.socket_port().is_some(),
             "a protocol requires a command that listens on a socket, and its --port"
         );
         ensure!(
-            !file.worker || self == Self::Daemon,
+            !settings.worker || self == Self::Daemon,
             "`worker` requires a command without a port; remove it from euston.toml"
         );
         Ok(())
     }
 
-    fn check_requests(self, args: &DeployArgs, file: &File) -> anyhow::Result<()> {
+    fn check_requests(self, settings: &Settings) -> anyhow::Result<()> {
         let is_server = self.protocol().is_some();
         let is_http_handler = matches!(self, Self::Http(_));
         let http = (is_http_handler, "HTTP requests");
@@ -144,21 +168,25 @@ impl Workload {
             "HTTP requests, messages or cron events",
         );
         for (setting, is_set, (applies, subject)) in [
-            ("--sandbox-requests", args.sandbox_requests.is_some(), http),
+            (
+                "--sandbox-requests",
+                settings.sandbox_requests.is_some(),
+                http,
+            ),
             // A server on a socket also gets connections that no node reads.
             (
                 "protect-event-paths",
-                file.protect_event_paths && self.port().is_some(),
+                settings.protect_event_paths && self.port().is_some(),
                 http,
             ),
             (
                 "limits.request-timeout",
-                file.request_timeout.is_some(),
+                settings.limits.request_timeout.is_some(),
                 calls,
             ),
             (
                 "limits.requests-at-once",
-                file.requests_at_once.is_some() && !is_server,
+                settings.limits.requests_at_once.is_some() && !is_server,
                 calls,
             ),
         ] {
@@ -172,19 +200,21 @@ impl Workload {
             );
         }
         ensure!(
-            !is_server || file.requests_at_once.is_none() || args.scale_to_zero.is_some(),
+            !is_server
+                || settings.limits.requests_at_once.is_none()
+                || settings.scaling.to_zero.is_some(),
             "limits.requests-at-once applies to a server only with `to-zero` under [scaling]"
         );
         ensure!(
-            !file.rollout_check || self.can_be_checked(),
+            !settings.rollout_check || self.can_be_checked(),
             "rollout-check requires a guest that handles HTTP requests, messages or cron events{}",
             self.remedy()
         );
         Ok(())
     }
 
-    fn check_triggers(self, args: &DeployArgs, file: &File, guest: Guest) -> anyhow::Result<()> {
-        match (guest, file.subjects.is_empty()) {
+    fn check_triggers(self, settings: &Settings, guest: Guest) -> anyhow::Result<()> {
+        match (guest, settings.subjects.is_empty()) {
             (Guest::MessageHandler, true) => bail!(
                 "a message handler needs subjects; set `subscriptions` in [messaging] of euston.toml"
             ),
@@ -195,10 +225,10 @@ impl Workload {
         }
         let can_wake = match guest {
             Guest::Spin(app) => !app.needs_pod(),
-            _ => self.has_requests() && file.subjects.is_empty(),
+            _ => self.has_requests() && settings.subjects.is_empty(),
         };
         ensure!(
-            args.scale_to_zero.is_none() || can_wake,
+            settings.scaling.to_zero.is_none() || can_wake,
             "--scale-to-zero requires a guest that handles only HTTP requests and cron events{}",
             self.remedy()
         );
@@ -211,8 +241,36 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_default_applies_only_to_the_workloads_that_support_it() {
+        let events = "[[events.subscriptions]]\nname = 'a'";
+        let accepted = format!("protect-event-paths = false\n{events}");
+        for (workload, keys, expected) in [
+            (Workload::Http(80), events, (true, true, false)),
+            (Workload::Http(80), &accepted, (true, false, false)),
+            (Workload::Worker, "", (true, false, false)),
+            (Workload::Daemon, "", (false, false, false)),
+            (
+                Workload::Server(80, HttpProtocol::Http),
+                events,
+                (true, false, true),
+            ),
+            (Workload::Job, "[events]", (false, false, false)),
+            (Workload::Tcp(80), events, (false, false, true)),
+            (Workload::Tcp(80), &accepted, (false, false, false)),
+        ] {
+            let settings = &Settings::example(&format!("edition = 2\n{keys}"), "").unwrap();
+            let warns = workload.unprotected_paths(settings).is_some();
+            let found = (
+                workload.has_rollout_check(settings),
+                workload.protects_event_paths(settings),
+                warns,
+            );
+            assert_eq!(found, expected, "{workload:?} {keys}");
+        }
+    }
+
+    #[test]
     fn a_command_gets_its_workload_or_an_error_for_a_setting_without_effect() {
-        let dir = tempfile::tempdir().unwrap();
         let server = "--port 81 --protocol http";
         for (keys, flags, expected) in [
             ("", "--port 81", "Tcp(81)"),
@@ -239,13 +297,11 @@ mod tests {
             ("limits.requests-at-once = 1", server, "only with `to-zero`"),
         ] {
             let text = format!("build = {{ adapter = 'go', entry = '.' }}\n{keys}");
-            std::fs::write(dir.path().join("euston.toml"), text).unwrap();
-            let mut args = DeployArgs::parse_flags(flags.split_whitespace()).unwrap();
-            args.path = dir.path().to_owned();
-            let found = match Workload::new(&args.with_project().unwrap(), Guest::Command) {
-                Ok(workload) => format!("{workload:?}"),
-                Err(error) => error.to_string(),
-            };
+            let found =
+                match Workload::new(&Settings::example(&text, flags).unwrap(), Guest::Command) {
+                    Ok(workload) => format!("{workload:?}"),
+                    Err(error) => error.to_string(),
+                };
             assert!(found.contains(expected), "{keys} {flags}: {found}");
         }
     }

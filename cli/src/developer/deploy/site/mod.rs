@@ -16,9 +16,9 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
 use self::audience::{Audience, Routing};
-use super::args::DeployArgs;
 use super::json::{items, text};
 use super::plan::Plan;
+use super::settings::Settings;
 use super::target::Target;
 use crate::common::output;
 use crate::developer::image::{Previous, Source};
@@ -29,21 +29,21 @@ use crate::developer::image::{Previous, Source};
 /// If the site would replace that of another project, an earlier node would not protect it, or the Deployment cannot be read.
 pub(super) async fn prepare(
     target: &Target,
-    args: &DeployArgs,
+    settings: &Settings,
     (source, plan): (&Source, &Plan),
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<Option<(Source, Plan)>> {
     let Some(names) = &source.site_files else {
         return Ok(None);
     };
-    let (name, deadline) = (&plan.name, Instant::now() + args.timeout());
+    let (name, deadline) = (&plan.name, Instant::now() + settings.timeout());
     let timed_out = |_| {
         anyhow!(
             "reading the release of {name} timed out after {:?}",
-            args.timeout()
+            settings.timeout()
         )
     };
-    let origin = origin::of(args, name)?;
+    let origin = origin::of(settings, name)?;
     let mut package = source.package().clone();
     if let Some(origin) = &origin {
         package = package.annotated(origin::ANNOTATION, origin);
@@ -67,7 +67,7 @@ pub(super) async fn prepare(
         let (found, routing) = timeout_at(deadline, Box::pin(read))
             .await
             .map_err(timed_out)?;
-        if let Some(origin) = origin.filter(|_| args.name.is_none()) {
+        if let Some(origin) = origin.filter(|_| settings.name.is_none()) {
             let recorded = found
                 .as_ref()
                 .ok()
@@ -77,10 +77,10 @@ pub(super) async fn prepare(
             warnings.extend(origin::check(name, &origin, recorded, lost)?);
         }
         let extend = async {
-            let next = match &args.project {
-                _ if args.public => Some(Default::default()),
-                Some(project) => Some(audience::restrictions(&serde_json::json!(
-                    project.file.gateway.annotations
+            let next = match &settings.project {
+                _ if settings.public => Some(Default::default()),
+                Some(_) => Some(audience::restrictions(&serde_json::json!(
+                    settings.gateway.annotations
                 ))),
                 None => None,
             };

@@ -7,7 +7,7 @@ use euston_builder::project::{directory_name, workload_name};
 use euston_machine::text_file;
 use serde_json::Value;
 
-use crate::developer::deploy::args::DeployArgs;
+use crate::developer::deploy::settings::Settings;
 
 /// On the image's manifest.
 pub(super) const ANNOTATION: &str = "euston.dev/site-origin";
@@ -48,14 +48,14 @@ const COMMON: [&str; 31] = [
 
 /// Identifies a folder whose common name is that of its site, in the same way on every machine: `shop/web/dist`, and the name
 /// of its package.
-pub(super) fn of(args: &DeployArgs, name: &str) -> anyhow::Result<Option<String>> {
-    if args.project.is_some()
+pub(super) fn of(settings: &Settings, name: &str) -> anyhow::Result<Option<String>> {
+    if settings.project.is_some()
         || !COMMON.contains(&name)
-        || !directory_name(&args.path).is_ok_and(|own| own == name)
+        || !directory_name(&settings.path).is_ok_and(|own| own == name)
     {
         return Ok(None);
     }
-    let folder = args.path.canonicalize()?;
+    let folder = settings.path.canonicalize()?;
     let names = folder
         .iter()
         .rev()

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use clap::{Args, Parser, value_parser};
 use euston_api::scaling::SANDBOX_REQUESTS_MAX;
-use euston_builder::project::Project;
 use euston_project::values::{self, SecretReference, Sql, Variable};
 
 #[derive(Args, Clone, Debug)]
@@ -94,9 +93,6 @@ pub(crate) struct DeployArgs {
     /// Arguments for the guest
     #[arg(last = true)]
     pub(super) args: Vec<String>,
-    /// Set by `with_project`.
-    #[arg(skip)]
-    pub(super) project: Option<Project>,
 }
 
 #[derive(Parser)]
@@ -112,10 +108,6 @@ impl DeployArgs {
         flags: impl IntoIterator<Item = impl Into<std::ffi::OsString> + Clone>,
     ) -> Result<Self, clap::Error> {
         Ok(Flags::try_parse_from(flags)?.args)
-    }
-
-    pub(super) fn timeout(&self) -> Duration {
-        self.timeout.unwrap_or(Duration::from_secs(300))
     }
 }
 
