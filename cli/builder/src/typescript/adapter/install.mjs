@@ -1,10 +1,11 @@
-// Installs the project's packages as its lock file lists them, for a build script that runs before build.mjs.
+// Installs the project's packages, for a build command. Run in the project's directory: node install.mjs [DIRECTORY]
 
-import { installPackages } from "./build/install.mjs";
+import { relative } from "node:path";
+import { installForCommand } from "./build/packages/index.mjs";
 import { say } from "./build/report.mjs";
 
 try {
-  installPackages(true);
+  installForCommand(relative(".", process.argv[2] ?? ".") || ".");
 } catch (error) {
   say(`error: ${error instanceof Error ? error.message : error}`);
   process.exitCode = 1;

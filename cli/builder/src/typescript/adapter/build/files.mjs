@@ -48,10 +48,15 @@ export function copyProject(files, directories = []) {
 }
 
 /** @param {Iterable<string>} packages The directories of those whose files the image needs. @param {import("./listing.mjs").Listing} listing */
-export function copyPackages(packages, listing) {
-  for (const path of [...packages].flatMap(packageFiles)) {
+export function copiedFiles(packages, listing) {
+  return [...packages].flatMap((directory) => {
     // A package of the workspace is a link into the project.
-    if (/\.(map|md|node|ts)$|\/tests?\//.test(path) || listing.whyRefused(relative(".", realpathSync(path)))) continue;
-    copy(path, join(OUTPUT, "shared", imagePath(path, false)));
-  }
+    const real = relative(".", realpathSync(directory));
+    return packageFiles(directory).filter((path) => !/\.(map|md|node|ts)$|\/tests?\//.test(path) && !listing.whyRefused(join(real, relative(directory, path))));
+  });
+}
+
+/** @param {Iterable<string>} packages @param {import("./listing.mjs").Listing} listing */
+export function copyPackages(packages, listing) {
+  for (const path of copiedFiles(packages, listing)) copy(path, join(OUTPUT, "shared", imagePath(path, false)));
 }

@@ -1,7 +1,10 @@
 // What the builds of both modes know about source files.
 
-import { posix, resolve } from "node:path";
+import { existsSync } from "node:fs";
+import { join, posix, resolve } from "node:path";
 import { ADAPTER } from "./install.mjs";
+import { ancestors } from "./packages/workspace.mjs";
+import { packageSettings } from "./settings.mjs";
 
 /** How imports are resolved. Builds for browsers leave out files and other parts of Node.js that the adapter has. @type {import("esbuild").BuildOptions} */
 export const RESOLUTION = { platform: "neutral", conditions: ["euston", "worker", "node"], mainFields: ["main", "module"] };
@@ -9,6 +12,21 @@ export const RESOLUTION = { platform: "neutral", conditions: ["euston", "worker"
 export const INTERFACE = /^[a-z][\w-]*:[\w-]+\/[\w-]+@\d/;
 /** @type {Record<string, import("esbuild").Loader | undefined>} */
 export const LOADERS = { "": "js", ".js": "js", ".cjs": "js", ".mjs": "js", ".jsx": "jsx", ".ts": "ts", ".cts": "ts", ".mts": "ts", ".tsx": "tsx" };
+
+/** The bundler follows Yarn's .pnp.cjs above its working directory, although the build has installed into node_modules. Nothing if there is no such file. */
+export function withoutPlugAndPlay() {
+  const hasLoader = ancestors(".").some((path) => [".pnp.cjs", ".pnp.js"].some((name) => existsSync(join(path, name))));
+  return hasLoader && packageSettings().followsProject ? { absWorkingDir: "/" } : undefined;
+}
+
+/** A bundler that only resolves imports. @param {typeof import("esbuild")} esbuild */
+export async function startResolver(esbuild, conditions = RESOLUTION.conditions) {
+  /** @type {import("esbuild").PluginBuild[]} */
+  const builds = [];
+  const plugins = [{ name: "resolver", setup: (/** @type {import("esbuild").PluginBuild} */ build) => void builds.push(build) }];
+  const context = await esbuild.context({ ...RESOLUTION, conditions, bundle: true, logLevel: "silent", plugins, ...withoutPlugAndPlay() });
+  return { context, build: builds[0] };
+}
 
 /** Whether the project's author wrote the file. @param {string} path */
 export function isOwn(path) {

@@ -2,6 +2,7 @@
 
 import { EventEmitter } from "events";
 import { watchedVariables } from "../runtime/environment.ts";
+import { settings } from "../runtime/settings.ts";
 import { nextTick, now } from "#mode/loop.ts";
 
 const VERSION = "22.14.0";
@@ -40,7 +41,7 @@ const process = Object.assign(new EventEmitter(), {
   hrtime: Object.assign(hrtime, { bigint: (): bigint => BigInt(Math.round(now() * 1e6)) }),
   uptime: (): number => now() / 1000,
   memoryUsage: () => ({ rss: 0, heapTotal: 0, heapUsed: 0, external: 0, arrayBuffers: 0 }),
-  cwd: (): string => "/app",
+  cwd: (): string => settings.directory,
   umask: (): number => 0o22,
   nextTick,
   emitWarning: (warning: unknown): void => console.warn(`Warning: ${String(warning)}`),

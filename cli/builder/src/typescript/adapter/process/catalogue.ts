@@ -3,6 +3,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import type { Descriptor } from "wasi:filesystem/types@0.2.12";
 import { at } from "../node/fs/mounts.ts";
+import type { Member } from "./command.ts";
 import { type Description, type Factory, libraries, lineTables, NO_IMPORTS, type Target } from "./positions.ts";
 
 /** What commands and computed imports can refer to. */
@@ -13,6 +14,7 @@ export interface Names {
   /** See patterns.ts. */
   classes: Record<string, string>;
   packageVariables: Record<string, string>;
+  members: Member[];
   /** Whether the project has code that starts a server, for an application with either method. */
   startsServer: { fetch: boolean; listen: boolean };
 }
@@ -53,7 +55,7 @@ class Archive {
     const file = this.#open("index.json");
     this.#index = JSON.parse(readText(file, 0, Number(file.stat().size))) as Index;
     file[Symbol.dispose]();
-    for (const table of Object.values(this.#index)) Object.setPrototypeOf(table, null);
+    for (const table of Object.values(this.#index)) if (!Array.isArray(table)) Object.setPrototypeOf(table, null);
     return this.#index;
   }
 

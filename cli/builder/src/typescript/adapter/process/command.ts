@@ -1,14 +1,32 @@
 // Interprets a container's arguments as a command line. There is no shell.
 
-export interface Project {
-  entry: string;
-  bins: Record<string, string | undefined>;
+import { posix } from "node:path";
+
+interface Scripts {
   scripts: Record<string, string | undefined>;
-  /** The ID of the module at a path. */
-  find(path: string): string | undefined;
-  warn?(text: string): void;
   /** The name and version in package.json, as npm passes them to a script. */
   packageVariables?: Record<string, string>;
+}
+
+/** A package below the project's top. */
+export interface Member extends Scripts {
+  directory: string;
+}
+
+/** Has the scripts of the package at the top. */
+export interface Project extends Scripts {
+  entry: string;
+  bins: Record<string, string | undefined>;
+  members?: Member[];
+  /** The ID of the module at a path, which is absolute or starts at the project's top. */
+  find(path: string): string | undefined;
+  warn?(text: string): void;
+}
+
+/** The project, as a command sees it from one of its packages. */
+interface Place extends Project {
+  directory: string;
+  top: Project;
 }
 
 export interface Command {
@@ -17,6 +35,8 @@ export interface Command {
   /** From `--require` and `--import`. */
   preloads: string[];
   variables: [string, string][];
+  /** Where it starts, relative to the project's top. Unset for the entry's package. */
+  directory?: string;
 }
 
 export class CommandError extends Error {}
@@ -26,6 +46,8 @@ const RUNNERS = ["node", "tsx", "ts-node"];
 const IMPLIED_OPTIONS = ["--enable-source-maps", "--experimental-strip-types", "--experimental-transform-types", "--transpile-only", "--experimental-sqlite", "--experimental-modules", "--experimental-json-modules", "--experimental-specifier-resolution"];
 const NO_ENV_FILE = "the deployment sets the variables";
 const REPLACED_OPTIONS: Record<string, string> = { "--env-file": NO_ENV_FILE, "--env-file-if-exists": NO_ENV_FILE, "--max-old-space-size": "the container's memory limit applies" };
+/** The options with which each manager chooses a package. */
+const PACKAGE_OPTIONS: Record<string, string[]> = { npm: ["-w", "--workspace", "--prefix"], pnpm: ["-F", "--filter", "-C", "--dir"], yarn: ["workspace", "--cwd"] };
 const SCRIPT_DEPTH_MAX = 8;
 
 /** Splits a script of package.json as a shell does. Nothing if it needs more of a shell than quotes. */
@@ -45,13 +67,13 @@ function withVariables(variables: Record<string, string>, command: Command): Com
   return { ...command, variables: [...Object.entries(variables), ...command.variables] };
 }
 
-function fromFile([path, ...args]: string[], project: Project): Command {
-  const id = project.find(path) ?? project.bins[path.replace(/^(\.\/|\/app\/)?node_modules\/\.bin\//, "")] ?? (path === "." ? project.entry : undefined);
+function fromFile([path, ...args]: string[], project: Place): Command {
+  const id = project.find(path.startsWith("/") ? path : posix.join(project.directory, path)) ?? project.bins[path.replace(/^(\.\/|\/app\/)?node_modules\/\.bin\//, "")] ?? (path === "." ? project.entry : undefined);
   if (!id) throw new CommandError(`${path}: not found. A command is a script of the project, \`node\`, \`npm run\`, or the command of a package in dependencies; there is no shell`);
-  return { program: { id }, args, preloads: [], variables: [] };
+  return { program: { id }, args, preloads: [], variables: [], directory: project.directory };
 }
 
-function fromNode(words: string[], project: Project): Command {
+function fromNode(words: string[], project: Place): Command {
   const preloads: string[] = [];
   while (words[0]?.startsWith("-")) {
     const [option, attached] = (words.shift() as string).split(/=(.*)/s) as [string, string?];
@@ -67,17 +89,31 @@ function fromNode(words: string[], project: Project): Command {
     if (!/^(-[rep]|--(require|import|eval|print))$/.test(option)) throw new CommandError(`node: the option ${option} is not supported`);
     const value = attached ?? words.shift();
     if (value === undefined) throw new CommandError(`node: ${option} requires an argument`);
-    if (/^--?[ep]/.test(option)) return { program: { code: value, prints: /^--?p/.test(option) }, args: words.slice(Number(words[0] === "--")), preloads, variables: [] };
+    if (/^--?[ep]/.test(option)) return { program: { code: value, prints: /^--?p/.test(option) }, args: words.slice(Number(words[0] === "--")), preloads, variables: [], directory: project.directory };
     if (!RUNNERS.includes(value.split("/")[0])) preloads.push(value);
   }
   if (words.length === 0) throw new CommandError("node: name a script, or pass code with -e; there is no REPL");
   return { ...fromFile(words, project), preloads };
 }
 
-function fromScript(words: string[], project: Project, depth: number): Command {
+/** Removes the option that chooses a package, by its name or its directory. Only npm takes options after the script's name. */
+function selectPackage(manager: string, words: string[], project: Place): [string[], Place] {
+  const own = manager === "npm" ? words.slice(0, words.includes("--") ? words.indexOf("--") : undefined) : words.slice(0, words[0] === "run" ? 2 : 1);
+  const index = own.findIndex((word) => PACKAGE_OPTIONS[manager].includes(word.split("=")[0]));
+  if (index < 0) return [words, project];
+  const attached = words[index].split(/=(.*)/s)[1] as string | undefined;
+  const wanted = attached ?? words[index + 1] ?? "";
+  const { top } = project;
+  const path = posix.join(project.directory, wanted).replace(/\/$/, "");
+  const member = [{ ...top, directory: "." }, ...(top.members ?? [])].find(({ directory, packageVariables }) => directory === path || packageVariables?.npm_package_name === wanted);
+  if (!member || !wanted) throw new CommandError(`${manager}: the image has no package ${JSON.stringify(wanted)}. It has those of the workspace with \`install = "project"\` under [packages] in euston.toml`);
+  return [words.toSpliced(index, attached === undefined ? 2 : 1), { ...project, ...member }];
+}
+
+function fromScript(words: string[], project: Place, depth: number): Command {
   const [name, ...args] = words.slice(Number(words[0] === "run" || words[0] === "run-script"));
-  const script = project.scripts[name];
-  if (script === undefined) throw new CommandError(`package.json has no script ${JSON.stringify(name ?? "")}`);
+  const script = Object.hasOwn(project.scripts, name) ? project.scripts[name] : undefined;
+  if (script === undefined) throw new CommandError(`${posix.join(project.directory, "package.json")} has no script ${JSON.stringify(name ?? "")}`);
   const hook = [`pre${name}`, `post${name}`].find((one) => project.scripts[one] !== undefined);
   if (hook) throw new CommandError(`the script ${name} also needs ${hook}, but a container runs one command; run each by itself`);
   const split = splitWords(script);
@@ -85,9 +121,9 @@ function fromScript(words: string[], project: Project, depth: number): Command {
   return withVariables({ ...project.packageVariables, npm_lifecycle_event: name }, fromWords([...split, ...args.filter((_, index) => index !== args.indexOf("--"))], project, depth + 1));
 }
 
-function fromWords([first, ...rest]: string[], project: Project, depth: number): Command {
+function fromWords([first, ...rest]: string[], project: Place, depth: number): Command {
   if (RUNNERS.includes(first)) return fromNode(rest, project);
-  if (["npm", "yarn", "pnpm"].includes(first)) return fromScript(rest, project, depth);
+  if (["npm", "yarn", "pnpm"].includes(first)) return fromScript(...selectPackage(first, rest, project), depth);
   const assignment = /^([a-z_]\w*)=(.*)$/is.exec(first);
   if (rest.length > 0 && (assignment || ["npx", "env", "cross-env"].includes(first))) {
     const command = fromWords(rest, project, depth);
@@ -99,5 +135,5 @@ function fromWords([first, ...rest]: string[], project: Project, depth: number):
 
 /** Arguments that begin with an option are the entry's. */
 export function interpret(args: string[], project: Project): Command {
-  return args.length === 0 || args[0].startsWith("-") ? { program: { id: project.entry }, args, preloads: [], variables: [] } : fromWords(args, project, 0);
+  return args.length === 0 || args[0].startsWith("-") ? { program: { id: project.entry }, args, preloads: [], variables: [] } : fromWords(args, { ...project, directory: ".", top: project }, 0);
 }

@@ -4,6 +4,7 @@ import "./globals.ts";
 import { currentContext, enterContext } from "euston:engine";
 import { resolve } from "node:path";
 import { getArguments } from "wasi:cli/environment@0.2.12";
+import { working } from "../node/fs/mounts.ts";
 import { exportedApplication, NO_HANDLER } from "../runtime/application.ts";
 import { addVariables, containerVariables } from "../runtime/environment.ts";
 import { defineGlobals, engineConsole } from "../runtime/globals.ts";
@@ -56,7 +57,7 @@ export function prepare(builtins: typeof loader.builtins): void {
 
 function readCommand(args: string[]): Command {
   try {
-    return interpret(args, { ...names(), entry: settings.entry, warn: console.warn, find: (path) => findByPath(resolve(path)) });
+    return interpret(args, { ...names(), entry: settings.entry, warn: console.warn, find: (path) => findByPath(resolve("/app", path)) });
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
     console.error(error.message);
@@ -64,8 +65,13 @@ function readCommand(args: string[]): Command {
   }
 }
 
+/** The ID of a module without a file, whose imports start in the working directory. */
+function inWorkingDirectory(name: string): string {
+  return `${working.directory}/${name}`.slice("/app/".length);
+}
+
 function runCode(code: string, prints: boolean): void {
-  const { commonJs } = new Module("[eval]");
+  const { commonJs } = new Module(inWorkingDirectory("[eval]"));
   defineGlobals({ require: commonJs.require, module: commonJs, exports: commonJs.exports });
   const result = evaluateScript(code, "[eval]");
   if (prints) console.log(result);
@@ -102,12 +108,13 @@ function failStart(error: unknown): void {
 
 function start(): void {
   const words = getArguments().slice(1);
-  const { program, args, preloads, variables } = readCommand(words);
+  const { program, args, preloads, variables, directory } = readCommand(words);
+  if (directory !== undefined) working.directory = resolve("/app", directory);
   const environment = addVariables([...containerVariables(), ...variables]);
   const isEntry = "id" in program && program.id === settings.entry;
   isService = isEntry && settings.hasServer && (args.length === 0 || args.length === words.length);
   setDefaultLocale(environment);
-  resumeModules(!detectTerminal() && isEntry && args.length === 0 && isUtc(environment.TZ));
+  resumeModules(!detectTerminal() && isEntry && args.length === 0 && working.directory === settings.directory && isUtc(environment.TZ));
   setTimeZone(environment.TZ);
   process.env = new Proxy(environment, {
     set: (target, name, value) => (name === "TZ" && setTimeZone(String(value)), Reflect.set(target, name, String(value))),
@@ -119,7 +126,7 @@ function start(): void {
   const runProgram = (): void => ("id" in program ? runFile(program.id) : runCode(program.code, program.prints));
   try {
     if (preloads.length === 0) runProgram();
-    else preloads.reduce<Promise<unknown>>((last, name) => last.then(() => new Module("[preload]").import(name)), Promise.resolve()).then(runProgram).catch(failStart);
+    else preloads.reduce<Promise<unknown>>((last, name) => last.then(() => new Module(inWorkingDirectory("[preload]")).import(name)), Promise.resolve()).then(runProgram).catch(failStart);
   } catch (error) {
     failStart(error);
   }

@@ -3,6 +3,8 @@
 export interface Settings {
   /** The names of the variables that the deployment sets. */
   variables: string[];
+  /** Where the entry starts: the absolute path of its package. */
+  directory: string;
 }
 
 declare function eustonSettings(): Settings;

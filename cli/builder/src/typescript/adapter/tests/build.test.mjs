@@ -15,6 +15,7 @@ import { ADAPTER } from "../build/install.mjs";
 import { rewrite } from "../build/handler/rewrite.mjs";
 import { LISTING, Listing } from "../build/listing.mjs";
 import { sectionsOf } from "../build/nest.mjs";
+import { layoutOf } from "../build/packages/workspace.mjs";
 import { Graph } from "../build/process/graph.mjs";
 import { plan } from "../build/process/plan.mjs";
 
@@ -117,7 +118,7 @@ async function planOf(context, files, lists = {}, isEnforced = false) {
   const [home, write] = [process.cwd(), context.mock.method(process.stderr, "write", () => true)];
   process.chdir(project(context, files));
   const graph = new Graph((name) => import(name), "", new Listing({ ...JSON.parse(readFileSync(LISTING, "utf8")), ...lists }, isEnforced));
-  const planned = await plan(graph, "app.js", []).finally(() => graph.close(true)).finally(() => process.chdir(home));
+  const planned = await plan(graph, "app.js", layoutOf("app.js", isEnforced), []).finally(() => graph.close(true)).finally(() => process.chdir(home));
   return { ...planned, said: write.mock.calls.map((call) => call.arguments[0]).join("") };
 }
 
@@ -163,7 +164,7 @@ test("a process lacks the excluded files that it imports, unless it is a release
 test("a handler lacks the excluded files that it imports, unless it is a released project", (context) => {
   const script = `import { bundle } from "${ADAPTER}build/handler/bundle.mjs"; import { Listing } from "${ADAPTER}build/listing.mjs";
     const toolchain = ${JSON.stringify(dirname(realpathSync(join(ADAPTER, "node_modules"))))};
-    const { code } = await bundle(process.cwd() + "/app.js", Listing.read(process.argv[1] === "true"), toolchain, (await import(toolchain + "/import.mjs")).default);
+    const { code } = await bundle(process.cwd() + "/app.js", ".", Listing.read(process.argv[1] === "true"), toolchain, (await import(toolchain + "/import.mjs")).default);
     console.log(code.match(/"SECRET"/g)?.length ?? 0);`;
   const run = (app, isEnforced) => spawnSync(process.execPath, ["--input-type=module", "-e", script, String(isEnforced)], { cwd: project(context, { ...SECRETS, "app.js": app, [LISTING]: JSON.stringify(EXCLUDING) }), encoding: "utf8", timeout: 120_000 });
   const { stdout, stderr } = run(CALLS, true);

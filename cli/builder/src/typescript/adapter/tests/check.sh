@@ -20,8 +20,11 @@ cp -R "$template/." "$root/cli/builder/src/migrations" .
 cp -R "$adapter" .euston/typescript
 
 toolchain=$(node --input-type=module -e '
-    import { installPackages, installToolchain } from "./.euston/typescript/build/install.mjs";
-    installPackages();
+    import { installToolchain } from "./.euston/typescript/build/install.mjs";
+    import { prepare } from "./.euston/typescript/build/packages/index.mjs";
+    import { pathWith, RELEASES } from "./.euston/typescript/tests/managers.mjs";
+    prepare("src/index.ts");
+    RELEASES.forEach(pathWith);
     console.log(installToolchain());')
 npm test --silent
 

@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import net from "node:net";
+import { isNamed, pnpmPatterns } from "../build/packages/patterns.mjs";
+import { BuildError } from "../build/report.mjs";
 import { CommandError, interpret, splitWords } from "../process/command.ts";
 import { formatHeaders, parseHeaders } from "../process/headers.ts";
 import { isIP } from "../process/network/addresses.ts";
@@ -33,12 +35,23 @@ function checkCommand(script: string): void {
   }
 }
 
+function checkWorkspace(text: string): void {
+  assert.equal(isNamed([text, `!${text}`], "apps/web"), false);
+  try {
+    const patterns = pnpmPatterns(text);
+    if (patterns.every((pattern) => /^[\w*!/{},. -]*$/.test(pattern))) assert.deepEqual(pnpmPatterns(`packages: ${JSON.stringify(patterns)}`), patterns);
+  } catch (error) {
+    if (!(error instanceof BuildError)) throw error;
+  }
+}
+
 /** A seed and a check. */
 export const TARGETS: [string, (text: string, bytes: Buffer) => unknown][] = [
   ["HTTP/1.1 200 OK\r\na: b\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n", async (_, bytes) => assert.deepEqual(await receive(bytes, 3), await receive(bytes, bytes.length))],
   ["::ffff:1.2.3.4%e", (text) => assert.equal(isIP(text), net.isIP(text))],
   ["a=b+c&%C3%AB=%2", (text) => assert.deepEqual([...searchParamsOf(new URL(`http://a?${text}`))], [...new URL(`http://a?${text}`).searchParams])],
   ["A='b c' node --no-warnings -r d --env-file=e a.js", checkCommand],
+  ["packages:\n  - apps/{a,b}* # c\n  - '!**/d'\ne: [f]", checkWorkspace],
   ["SELECT ';', ?2, :a /* ; */; CREATE TRIGGER t BEGIN [;]; END; -- ;", (text) => parseStatements(text).forEach((one) => assert.deepEqual(parseStatements(one.text), [one]))],
 ];
 

@@ -79,11 +79,11 @@ async function setUp(context) {
   writeFileSync(join(home, "adapter/package.json"), JSON.stringify(root));
   writeFileSync(join(home, "adapter/package-lock.json"), JSON.stringify({ lockfileVersion: 3, packages: { "": root, ...packages } }));
 
-  async function install(variables, step = "installToolchain") {
+  async function install(variables, file = "install", step = "installToolchain") {
     // If npm ignores the mirror, it fails at this proxy, and reaches no other host.
     const confined = { npm_config_https_proxy: registry, npm_config_noproxy: "127.0.0.1", npm_config_fetch_retries: "0" };
     const env = { PATH: process.env.PATH, HOME: home, EUSTON_CACHE: join(home, "cache"), ...confined, ...variables };
-    const script = `import("../adapter/build/install.mjs").then((module) => console.log(module.${step}()))`;
+    const script = `import("../adapter/build/${file}.mjs").then((module) => console.log(module.${step}()))`;
     const { stdout } = await promisify(execFile)(process.execPath, ["-e", script], { cwd: join(home, "project"), env, timeout: 120_000 });
     return stdout.trim();
   }
@@ -115,7 +115,7 @@ test("a new clone asks the registry for its packages only if it answers", async 
   writeFileSync(join(home, "project/package.json"), JSON.stringify({ dependencies: { indirect: "1" } }));
   async function installClone() {
     rmSync(join(home, "project/node_modules"), { recursive: true, force: true });
-    await install({ npm_config_registry: registry }, "installPackages");
+    await install({ npm_config_registry: registry }, "packages/released", "installReleased");
     return readFileSync(join(home, "project/node_modules/indirect/package.json"), "utf8");
   }
   assert.match(await installClone(), /original/);

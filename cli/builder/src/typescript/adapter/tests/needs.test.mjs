@@ -26,7 +26,7 @@ test("only a handler that uses cryptography imports it", async (context) => {
   context.after(() => rmSync(dirname(entry), { recursive: true }));
   for (const [source, expected] of [["crypto.randomUUID()", false], ["crypto.subtle", true], ["require('crypto')", true]]) {
     writeFileSync(entry, `export default () => ${source};`);
-    const { interfaces } = await bundle(entry, new Listing({ files: [] }, false), dirname(realpathSync(join(ADAPTER, "node_modules"))), (name) => import(name));
+    const { interfaces } = await bundle(entry, ".", new Listing({ files: [] }, false), dirname(realpathSync(join(ADAPTER, "node_modules"))), (name) => import(name));
     assert.equal(interfaces.includes(interfaceOf("crypto")), expected, source);
   }
 });

@@ -113,6 +113,17 @@ test("a command that would run only in part is refused", () => {
   }
 });
 
+test("a script starts in the package that its manager's option names", () => {
+  const members = [{ directory: "apps/api", scripts: { start: "node a.js -w", again: "npm start" }, packageVariables: { npm_package_name: "@shop/api" } }];
+  const project = { entry: "apps/api/a.js", bins: {}, scripts: { start: "npm run again -w apps/api" }, members, find: (path: string) => path };
+  for (const line of ["npm start", "npm start -w @shop/api", "npm --workspace=./apps/api/ run start", "npm --prefix apps/api start", "pnpm --filter @shop/api start", "pnpm run -C apps/api start", "yarn workspace @shop/api start"]) {
+    const { program, args, directory } = interpret(line.split(" "), project);
+    assert.deepEqual([program, args, directory], [{ id: "apps/api/a.js" }, ["-w"], "apps/api"], line);
+  }
+  assert.deepEqual([[], ["node", "apps/api/a.js"]].map((args) => interpret(args, project).directory), [undefined, "."]);
+  assert.throws(() => interpret(["npm", "start", "-w", "web"], project), /no package "web"/);
+});
+
 test("statements and parameters are found as by SQLite", async () => {
   const db = new (await initSqlJs()).Database().run("CREATE TABLE t (a)");
   const terms = [",?", ",?2", ",:a", ",@a", ",$é", ",';?'''", ',1 AS "?;"', ",1 AS [;:b]", ",1 AS a$b", "/* ;? */", "--;?\n"];

@@ -6,7 +6,7 @@ import { ADAPTER, readManifest } from "../install.mjs";
 import { ABORT_CONTROLLER, builtinSource, isPlainHonoServer, modePlugin, VIEW_ENGINES, whyUnsupported } from "../modules.mjs";
 import { interfaceOf } from "../nest.mjs";
 import { BuildError, warn } from "../report.mjs";
-import { describe, INTERFACE, isOwn, LOADERS, OWN_LOCATION, RESOLUTION } from "../sources.mjs";
+import { describe, INTERFACE, isOwn, LOADERS, OWN_LOCATION, RESOLUTION, startResolver, withoutPlugAndPlay } from "../sources.mjs";
 import { openFactory } from "./factory.mjs";
 import { rewrite } from "./rewrite.mjs";
 
@@ -19,9 +19,9 @@ const APPLICATION = "euston:application";
 /** A module that throws, and may have any export. */
 const REFUSED = "euston:refused";
 
-/** A dynamic import makes the bundler wrap each module in a function, which can run during the build or in a sandbox. @param {string} entry */
-function applicationSource(entry) {
-  const engines = VIEW_ENGINES.filter((name) => name in (readManifest().dependencies ?? {}));
+/** A dynamic import makes the bundler wrap each module in a function, which can run during the build or in a sandbox. @param {string} entry @param {string} directory Its package's. */
+function applicationSource(entry, directory) {
+  const engines = VIEW_ENGINES.filter((name) => name in (readManifest(directory).dependencies ?? {}));
   return `eustonApplication = { load: () => import(${JSON.stringify(entry)}), named: { ${engines.map((name) => `${name}: () => require("${name}")`).join(", ")} } };`;
 }
 
@@ -53,8 +53,11 @@ function checkExclusions(inputs, listing) {
   }
 }
 
-/** @param {string} entry @param {string} toolchain @param {import("./rewrite.mjs").Tools} tools @param {Set<string>} readers @param {boolean} hasCrypto @returns {import("esbuild").Plugin} */
-function plugin(entry, toolchain, tools, readers, hasCrypto) {
+/**
+ * @param {string} entry @param {string} directory @param {string} toolchain @param {import("./rewrite.mjs").Tools} tools @param {Set<string>} readers @param {boolean} hasCrypto
+ * @param {import("esbuild").PluginBuild} [resolver] Finds the packages, instead of the bundler that has the plugin. @returns {import("esbuild").Plugin}
+ */
+function plugin(entry, directory, toolchain, tools, readers, hasCrypto, resolver) {
   return {
     name: "euston",
     setup(build) {
@@ -74,14 +77,14 @@ function plugin(entry, toolchain, tools, readers, hasCrypto) {
         if (path === "abort-controller") return { path, namespace: "global" };
 
         const isAdapter = namespace === "node" || importer.startsWith(ADAPTER);
-        const found = await build.resolve(path, { importer, kind, resolveDir: isAdapter ? toolchain : resolveDir, pluginData: "plain" });
+        const found = await (resolver ?? build).resolve(path, { importer, kind, resolveDir: isAdapter ? toolchain : resolveDir, pluginData: "plain" });
         const reason = whyUnsupported(path, found.path, "handler");
         if (!reason && found.errors.length === 0) return found;
         if (namespace === "file" && isOwn(importer)) return reason ? { errors: [{ text: reason }] } : undefined;
         // Packages often load others that are optional, so this fails only if it runs.
         return { path: reason ?? `Cannot find module '${path}'`, namespace: "unavailable" };
       });
-      build.onLoad({ filter: /^/, namespace: "euston" }, () => ({ contents: applicationSource(entry), resolveDir: process.cwd() }));
+      build.onLoad({ filter: /^/, namespace: "euston" }, () => ({ contents: applicationSource(entry, directory), resolveDir: resolve(directory) }));
       build.onLoad({ filter: /^/, namespace: "node" }, ({ path }) => ({ contents: builtinSource(path, "handler")?.source, resolveDir: ADAPTER }));
       build.onLoad({ filter: /^/, namespace: "omitted" }, () => ({ contents: "module.exports = {};" }));
       build.onLoad({ filter: /^/, namespace: "global" }, () => ({ contents: ABORT_CONTROLLER }));
@@ -107,8 +110,8 @@ function lineTable(mappings) {
   return mappings.map((segments) => segments.filter(isNewLine).map(([column, source, line]) => `${column},${source},${line + 1}`).join(" "));
 }
 
-/** @param {string} entry An absolute path without links. @param {Listing} listing @param {string} toolchain @param {(name: string) => Promise<any>} load @returns {Promise<Bundle>} */
-export async function bundle(entry, listing, toolchain, load, hasCrypto = true) {
+/** @param {string} entry An absolute path without links. @param {string} directory Its package's. @param {Listing} listing @param {string} toolchain @param {(name: string) => Promise<any>} load @returns {Promise<Bundle>} */
+export async function bundle(entry, directory, listing, toolchain, load, hasCrypto = true) {
   /** @type {[typeof import("esbuild"), typeof import("oxc-parser"), typeof import("regexpu-core"), typeof import("@jridgewell/sourcemap-codec")]} */
   const [esbuild, oxc, regexpu, codec] = await Promise.all([load("esbuild"), load("oxc-parser"), load("regexpu-core"), load("@jridgewell/sourcemap-codec")]);
   const contents = `
@@ -118,10 +121,11 @@ export async function bundle(entry, listing, toolchain, load, hasCrypto = true) 
     await prepare();`;
   /** @type {Set<string>} */
   const readers = new Set();
+  const resolver = withoutPlugAndPlay() && (await startResolver(esbuild));
   const result = await esbuild
     .build({
       stdin: { contents, resolveDir: process.cwd() },
-      plugins: [modePlugin("handler", toolchain), exclusionPlugin(listing), plugin(entry, toolchain, { parse: oxc.parseSync, rewritePattern: regexpu.default }, readers, hasCrypto)],
+      plugins: [modePlugin("handler", toolchain), exclusionPlugin(listing), plugin(entry, directory, toolchain, { parse: oxc.parseSync, rewritePattern: regexpu.default }, readers, hasCrypto, resolver?.build)],
       bundle: true,
       format: "esm",
       target: "es2023",
@@ -138,7 +142,8 @@ export async function bundle(entry, listing, toolchain, load, hasCrypto = true) 
     })
     .catch((/** @type {import("esbuild").BuildFailure} */ failure) => {
       throw failure.errors ? new BuildError(failure.errors.slice(0, 10).map(describe).join("\nerror: ")) : failure;
-    });
+    })
+    .finally(() => resolver?.context.dispose());
 
   const [map, code] = result.outputFiles.map(({ text }) => text);
   const { sources, mappings } = /** @type {{ sources: string[], mappings: string }} */ (JSON.parse(map));
@@ -146,7 +151,7 @@ export async function bundle(entry, listing, toolchain, load, hasCrypto = true) 
   const positions = codec.decode(mappings);
   // The component would add a memory to each sandbox.
   const usesWebCrypto = code.split("\n").some((line, index) => /\bsubtle\b/.test(line) && !isAdapter(decodeURI(sources[positions[index]?.[0]?.[1] ?? -1] ?? "<")));
-  if (hasCrypto && !usesWebCrypto && !("node:crypto" in result.metafile.inputs)) return bundle(entry, listing, toolchain, load, false);
+  if (hasCrypto && !usesWebCrypto && !("node:crypto" in result.metafile.inputs)) return bundle(entry, directory, listing, toolchain, load, false);
   checkExclusions(result.metafile.inputs, listing);
   for (const message of result.warnings) if (message.location && isOwn(message.location.file)) warn(describe(message));
   const imports = result.metafile.outputs["app.js"].imports.map(({ path }) => path);

@@ -17,10 +17,10 @@ function attempt(directory, toolchain, source) {
 /**
  * Writes app.wasm into the directory, which has wit/. The snapshot holds the started application if its top level uses nothing
  * of the deployment. Otherwise it holds the loaded packages that do not, or else only compiled code.
- * @param {string} directory @param {string} toolchain @param {import("./bundle.mjs").Bundle} bundle @param {string[]} variables
+ * @param {string} directory @param {string} toolchain @param {import("./bundle.mjs").Bundle} bundle @param {{ variables: string[], directory: string }} shared
  */
-export function snapshot(directory, toolchain, bundle, variables) {
-  const settings = JSON.stringify({ variables, sources: bundle.sources, lines: bundle.lines });
+export function snapshot(directory, toolchain, bundle, shared) {
+  const settings = JSON.stringify({ ...shared, sources: bundle.sources, lines: bundle.lines });
   /** @param {string[]} [preload] */
   const run = (preload) => attempt(directory, toolchain, `${closeFactory(bundle.code, preload)}function eustonSettings() { return ${settings}; }\n`);
 

@@ -2,10 +2,10 @@
 
 import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, extname, join, relative, resolve } from "node:path";
-import { digest, readIfPresent } from "../install.mjs";
+import { digest, manifestIn, readIfPresent } from "../install.mjs";
 import { builtinSource, isPlainHonoServer, NEEDS_WEBSOCKETS, PROCESS_PACKAGES, whyUnsupported } from "../modules.mjs";
 import { BuildError } from "../report.mjs";
-import { INTERFACE, isOwn, RESOLUTION } from "../sources.mjs";
+import { INTERFACE, isOwn, startResolver } from "../sources.mjs";
 import { compile } from "./compile.mjs";
 import { metadataCompiler } from "./decorators.mjs";
 import { passwordModule } from "./passwords.mjs";
@@ -29,15 +29,6 @@ export function isFile(target) {
 function stampOf(path) {
   const status = statSync(path, { throwIfNoEntry: false });
   return `${status?.size} ${status?.ctimeMs}`;
-}
-
-/** A package.json, or nothing if it is absent or invalid. @param {string} directory @returns {Record<string, any> | undefined} */
-export function manifestIn(directory) {
-  try {
-    return JSON.parse(readFileSync(join(directory, "package.json"), "utf8").replace(/^\uFEFF/, ""));
-  } catch {
-    return undefined;
-  }
 }
 
 /** @param {string} directory An absolute path. @returns {boolean} */
@@ -83,14 +74,6 @@ export class Graph {
     return { esbuild, oxc, rewritePattern: regexpu.default, codec, metadata: () => (this.#metadata ??= metadataCompiler(this.#load)) };
   }
 
-  async #startResolver() {
-    /** @type {import("esbuild").PluginBuild[]} */
-    const builds = [];
-    const plugins = [{ name: "resolver", setup: (/** @type {import("esbuild").PluginBuild} */ build) => void builds.push(build) }];
-    const context = await (await this.#load("esbuild")).context({ ...RESOLUTION, conditions: CONDITIONS, bundle: true, logLevel: "silent", plugins });
-    return { context, build: builds[0] };
-  }
-
   /**
    * Each call of the bundler reads all directories again, so it gets only the names that are new and not plain.
    * @param {string} specifier @param {string} importer @param {import("./syntax.mjs").ImportKind} kind @param {string} key
@@ -99,7 +82,7 @@ export class Graph {
     const plain = !isOwn(importer) && /^\.\.?\/.*\w$/.test(specifier) ? ["", ".js"].map((suffix) => resolve(dirname(importer), specifier + suffix)) : [];
     const path = plain.find((one) => existsSync(one) && lstatSync(one).isFile());
     if (path) return { path, external: false };
-    const found = this.#found.get(key) ?? (this.#resolver ??= this.#startResolver()).then(({ build }) => build.resolve(specifier, { kind, resolveDir: resolve(dirname(importer)) }));
+    const found = this.#found.get(key) ?? (this.#resolver ??= this.#load("esbuild").then((esbuild) => startResolver(esbuild, CONDITIONS))).then(({ build }) => build.resolve(specifier, { kind, resolveDir: resolve(dirname(importer)) }));
     this.#found.set(key, found);
     return found;
   }

@@ -2,12 +2,13 @@
 
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
-import { copyPackages, copyProject, OUTPUT, packageFiles, STAMP } from "../files.mjs";
+import { copiedFiles, copyPackages, copyProject, OUTPUT, STAMP } from "../files.mjs";
 import { ADAPTER, digest, readIfPresent } from "../install.mjs";
 import { installIntl, intlDigest } from "../intl/pack.mjs";
 import { COMPONENT_FILES } from "../nest.mjs";
+import { INSTALLED } from "../packages/state.mjs";
 import { say } from "../report.mjs";
-import { isOwn } from "../sources.mjs";
+import { packageSettings } from "../settings.mjs";
 import { Graph } from "./graph.mjs";
 import { plan } from "./plan.mjs";
 import { NO_READS, snapshot } from "./snapshot.mjs";
@@ -44,9 +45,9 @@ function writeArchive(directory, graph, paths, more) {
   update(join(OUTPUT, directory, "index.json"), Buffer.from(JSON.stringify({ modules, ...more })));
 }
 
-/** The files that copyPackages leaves out of the workspace's packages. @param {string[]} readers @param {import("../listing.mjs").Listing} listing */
-function refusedInPackages(readers, listing) {
-  return readers.map((directory) => relative(".", realpathSync(directory))).filter(isOwn).flatMap(packageFiles).filter((path) => listing.whyRefused(path));
+/** The project's scripts can edit a package without an installation, and a workspace's packages change with the project. @param {string[]} readers @param {import("../listing.mjs").Listing} listing */
+function readersDigest(readers, listing) {
+  return packageSettings().followsProject ? digest(copiedFiles(readers, listing).map((path) => digest(path, readFileSync(path))).join()) : "";
 }
 
 /** Runs `make` unless the result was made from the same inputs. @param {string} result @param {string} stamp @param {() => string} inputs @param {() => unknown} make */
@@ -57,17 +58,21 @@ async function unlessCurrent(result, stamp, inputs, make) {
   writeFileSync(stamp, inputs());
 }
 
-/** @param {string} given The entry file. @param {import("../listing.mjs").Listing} listing @param {string} toolchain @param {(name: string) => Promise<any>} load @param {string[]} variables */
-export async function buildProcess(given, listing, toolchain, load, variables) {
+/**
+ * Returns the paths of the modules that the entry and the commands import.
+ * @param {string} given The entry file. @param {import("../packages/workspace.mjs").Layout} layout
+ * @param {import("../listing.mjs").Listing} listing @param {string} toolchain @param {(name: string) => Promise<any>} load @param {string[]} variables
+ */
+export async function buildProcess(given, layout, listing, toolchain, load, variables) {
   const entry = relative(".", realpathSync(given));
   const { files, directories, optional } = listing;
   const contents = (/** @type {RegExp} */ pattern) => files.filter((path) => pattern.test(path)).map(readIfPresent);
   const tools = digest(toolchain, adapterDigest("build"));
-  const installed = readIfPresent(".euston/typescript-packages");
+  const installed = readIfPresent(INSTALLED);
   const graph = new Graph(load, digest(tools, installed, ...contents(/(^|\/)(package|[jt]sconfig[^/]*)\.json$/)), listing);
   let planned;
   try {
-    planned = await plan(graph, entry, JSON.parse(process.env.EUSTON_COMMANDS || "[]"));
+    planned = await plan(graph, entry, layout, JSON.parse(process.env.EUSTON_COMMANDS || "[]"));
   } finally {
     await graph.close(planned !== undefined);
   }
@@ -78,6 +83,7 @@ export async function buildProcess(given, listing, toolchain, load, variables) {
   const hasIntl = planned.needsIntl || variables.includes("TZ");
   const settings = {
     entry,
+    directory: join("/app", layout.start),
     // Its value is usually the default, which a container checks when it starts.
     variables: variables.filter((name) => name !== "NODE_ENV"),
     preload,
@@ -99,7 +105,8 @@ export async function buildProcess(given, listing, toolchain, load, variables) {
       rmSync(work, { recursive: true });
     }
   });
-  await unlessCurrent("shared/compiled-packages", SHARED_STAMP, () => digest(tools, installed, readers.join(), ...refusedInPackages(readers, listing), fingerprint(shared), hasIntl ? intlDigest() : ""), async () => {
+  const sharedInputs = digest(tools, installed, readers.join(), readersDigest(readers, listing), fingerprint(shared), hasIntl ? intlDigest() : "");
+  await unlessCurrent("shared/compiled-packages", SHARED_STAMP, () => sharedInputs, async () => {
     rmSync(join(OUTPUT, "shared"), { recursive: true, force: true });
     copyPackages(readers, listing);
     if (hasIntl) cpSync(installIntl(await load("esbuild")), join(OUTPUT, "shared/intl"), { recursive: true, preserveTimestamps: true });
@@ -110,4 +117,5 @@ export async function buildProcess(given, listing, toolchain, load, variables) {
   if (left.size > 0) say(`.dockerignore excludes ${[...left].slice(0, NAMED_MAX).join(", ")}${left.size > NAMED_MAX ? ` and ${left.size - NAMED_MAX} more` : ""}`);
   copyProject(files.filter((path) => !left.has(path)), directories);
   writeArchive("files/compiled", graph, project, names);
+  return planned.certain;
 }

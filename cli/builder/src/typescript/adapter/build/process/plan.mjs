@@ -2,11 +2,13 @@
 
 import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, extname, join, normalize, relative } from "node:path";
+import { manifestIn } from "../install.mjs";
 import { isNative, MISSING_MODULES, NATIVE_PASSWORDS, NEEDS_WEBSOCKETS, packageName, VIEW_ENGINES } from "../modules.mjs";
+import { dependenciesOf } from "../packages/workspace.mjs";
 import { BuildError, say, warn } from "../report.mjs";
 import { INTERFACE, isOwn, LOADERS } from "../sources.mjs";
 import { computedImports, packageDirectory } from "./computed.mjs";
-import { isFile, manifestIn } from "./graph.mjs";
+import { isFile } from "./graph.mjs";
 
 /** @typedef {import("./graph.mjs").Graph} Graph */
 /** @typedef {Awaited<ReturnType<typeof plan>>} Plan */
@@ -28,9 +30,9 @@ function isSmall(path) {
   return statSync(path).size <= OPTIONAL_BYTES_MAX;
 }
 
-/** The names and files of a package's commands. @param {string} name @returns {[string, string][]} */
-function binsOf(name) {
-  const root = packageDirectory(name);
+/** The names and files of a package's commands. @param {string} name @param {string} importer @returns {[string, string][]} */
+function binsOf(name, importer) {
+  const root = packageDirectory(name, importer);
   const bin = root && manifestIn(root)?.bin;
   if (!root || !bin) return [];
   const files = Object.entries(typeof bin === "string" ? { [basename(name)]: bin } : bin).map(([command, file]) => [command, join(root, String(file))]);
@@ -98,24 +100,47 @@ function startupImports(graph, path, seen = new Set()) {
   return isOwn(path) ? graph.unit(path).imports.flatMap(({ target, isEager }) => (isEager ? startupImports(graph, target, seen) : [])) : [path];
 }
 
-/** @param {Graph} graph @param {string} entry @param {string[][]} commands Those of euston.toml. */
-export async function plan(graph, entry, commands) {
-  const { dependencies = {}, optionalDependencies, devDependencies = {}, scripts = {}, name: ownName, version } = manifestIn(".") ?? {};
-  const installed = Object.keys({ ...dependencies, ...optionalDependencies }).filter((name) => !BUILD_TOOLS.test(name));
+/**
+ * The words of the commands and of the scripts that they name, and the packages that something runs in. The entry's is the last.
+ * @param {import("../packages/workspace.mjs").Layout} layout @param {string[][]} commands
+ */
+function commandWords({ start, packages }, commands) {
   const words = new Set(commands.flat());
-  for (const word of words) for (const inner of typeof scripts[word] === "string" ? scripts[word].split(/\s+/) : []) words.add(inner);
+  const isNamed = (/** @type {string | undefined} */ name) => [...words].some((word) => normalize(`${word.replace(/^-[\w-]+=/, "")}/`) === `${name}/`);
+  const running = () => packages.filter(({ directory, manifest }) => directory === "." || directory === start || isNamed(directory) || isNamed(manifest.name));
+  for (let count = 0; count < words.size; ) {
+    count = words.size;
+    for (const { manifest: { scripts = {} } } of running()) {
+      for (const word of words) for (const inner of typeof scripts[word] === "string" ? scripts[word].split(/\s+/) : []) words.add(inner);
+    }
+  }
+  return { words, running: running().sort((a, b) => Number(a.directory === start) - Number(b.directory === start)) };
+}
+
+/** The `Scripts` of process/command.ts. @param {import("../packages/workspace.mjs").Package} one */
+function scriptsOf({ manifest: { scripts = {}, name, version } }) {
+  return { scripts, packageVariables: { npm_package_name: name, npm_package_version: version } };
+}
+
+/** @param {Graph} graph @param {string} entry @param {import("../packages/workspace.mjs").Layout} layout @param {string[][]} commands Those of euston.toml. */
+export async function plan(graph, entry, layout, commands) {
+  const { words, running } = commandWords(layout, commands);
+  const merged = (/** @type {string[]} */ ...lists) => Object.assign({}, ...running.flatMap(({ manifest }) => lists.map((list) => manifest[list])));
+  const installed = Object.keys(merged("dependencies", "optionalDependencies")).filter((name) => !BUILD_TOOLS.test(name));
+  const devDependencies = merged("devDependencies");
+  const importerOf = (/** @type {string} */ name) => join(running.findLast((one) => Object.hasOwn(dependenciesOf(one), name))?.directory ?? ".", "package.json");
   // The runtime treats these as `node`.
   for (const runner of ["tsx", "ts-node"]) words.delete(runner);
 
-  const allBins = [...installed, ...Object.keys(devDependencies)].flatMap((name) => binsOf(name).filter(([command, file]) => words.has(command) || (installed.includes(name) && isSmall(file))));
+  const allBins = [...installed, ...Object.keys(devDependencies)].flatMap((name) => binsOf(name, importerOf(name)).filter(([command, file]) => words.has(command) || (installed.includes(name) && isSmall(file))));
   const bins = Object.fromEntries(allBins.filter(([, file]) => !graph.listing.whyRefused(file)));
   const ownScripts = graph.listing.files.filter((path) => isScript(path) && !BUILD_SETTINGS.test(path));
-  const named = [...words].map((word) => (Object.hasOwn(bins, word) ? bins[word] : normalize(word))).filter((path) => ownScripts.includes(path) || Object.values(bins).includes(path));
+  const named = [...words].flatMap((word) => (Object.hasOwn(bins, word) ? bins[word] : running.map(({ directory }) => join(directory, word)))).filter((path) => ownScripts.includes(path) || Object.values(bins).includes(path));
   // For `node -e`, `node -r` and imports by a computed name.
   const specifiers = [...installed, ...installed.map((name) => `${name}/package.json`), ...[...words, "dotenv/config"].filter((word) => installed.includes(packageName(word)))];
   const packages = Object.fromEntries(await Promise.all(specifiers.map(async (name) => {
-    const target = await graph.resolve(name, "package.json", "require-call");
-    return [name, target.startsWith("!") ? await graph.resolve(name, "package.json", "dynamic-import") : target];
+    const target = await graph.resolve(name, importerOf(packageName(name)), "require-call");
+    return [name, target.startsWith("!") ? await graph.resolve(name, importerOf(packageName(name)), "dynamic-import") : target];
   })));
 
   const served = await graph.reach([entry, ...VIEW_ENGINES.flatMap((name) => packages[name] ?? [])]);
@@ -141,6 +166,7 @@ export async function plan(graph, entry, commands) {
   const isServed = new Set(served);
   const starts = (/** @type {"fetch" | "listen"} */ kind) => served.some((path) => isOwn(path) && graph.unit(path).startsServer?.[kind]);
   return {
+    certain: [...new Set([...certain, ...served])],
     project: all.filter(isOwn),
     snapshot: all.filter((path) => !isOwn(path) && isServed.has(path)),
     shared: all.filter((path) => !isOwn(path) && !isServed.has(path)),
@@ -150,6 +176,6 @@ export async function plan(graph, entry, commands) {
     interfaces: [...new Set(all.flatMap((path) => graph.unit(path).imports.map(({ target }) => target)).filter((target) => INTERFACE.test(target)))].sort(),
     needsSockets,
     needsIntl,
-    names: { classes: Object.assign({}, ...all.map((path) => graph.unit(path).classes)), packages, bins, scripts, packageVariables: { npm_package_name: ownName, npm_package_version: version }, startsServer: { fetch: starts("fetch"), listen: starts("listen") } },
+    names: { classes: Object.assign({}, ...all.map((path) => graph.unit(path).classes)), packages, bins, ...scriptsOf(layout.packages[0]), members: layout.packages.slice(1).map((one) => ({ directory: one.directory, ...scriptsOf(one) })), startsServer: { fetch: starts("fetch"), listen: starts("listen") } },
   };
 }

@@ -12,7 +12,7 @@ import { lineCount } from "./compile.mjs";
 import { isFile } from "./graph.mjs";
 import { PASSWORD_MODULES } from "./passwords.mjs";
 
-/** @typedef {{ entry: string, variables: string[], preload: string[], interfaces: string[], hasSockets: boolean, hasServer: boolean, hasIntl: boolean }} Settings */
+/** @typedef {{ entry: string, directory: string, variables: string[], preload: string[], interfaces: string[], hasSockets: boolean, hasServer: boolean, hasIntl: boolean }} Settings */
 /** @typedef {{ names: string[], patterns: string[] }} Reads The variables that the packages read while they are evaluated. */
 
 /** @type {Reads} */

@@ -4,6 +4,7 @@ import { resolve } from "node:path";
 import { invalidArgType } from "#std/errors/core.js";
 import { getDirectories } from "wasi:filesystem/preopens@0.2.12";
 import type { Descriptor } from "wasi:filesystem/types@0.2.12";
+import { settings } from "../../runtime/settings.ts";
 import { absentFiles, build, needHost } from "../../runtime/snapshot.ts";
 import { reasonOf, systemError } from "./errors.ts";
 import { setCreationMode } from "./modes.ts";
@@ -17,7 +18,7 @@ export const DEVICES = new Map<Path, number>([["/dev/stdout", 1], ["/dev/stderr"
 /** The start of a path in an installed package. The image has those files in /packages; see `imagePath` in build/sources.mjs. */
 const PACKAGES = /^(\/app(\/.*?)??)?\/node_modules\//;
 /** `process.cwd` is not reliable during `process.chdir`, because graceful-fs caches its result. */
-export const working = { directory: "/app" };
+export const working = { directory: settings.directory };
 let mounts: [Descriptor, string][] | undefined;
 
 export function invalidArgument(name: string, expected: string, code = "ERR_INVALID_ARG_TYPE"): TypeError {
@@ -58,7 +59,7 @@ export function at<T>(path: Path, syscall: string, operation: (mount: Descriptor
   const given = textOf(path);
   const full = resolve(working.directory, given);
   // A container rarely has these, so a package such as dotenv can stay in the snapshot.
-  if (build.isRunning && /^\/app\/(\.env|node_modules\/)/.test(full)) {
+  if (build.isRunning && ["/app", settings.directory].some((top) => full.startsWith(`${top}/.env`) || full.startsWith(`${top}/node_modules/`))) {
     absentFiles.set(full, () => exists(full));
     throw systemError("no-entry", syscall, given);
   }

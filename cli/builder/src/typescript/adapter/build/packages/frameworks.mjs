@@ -1,0 +1,85 @@
+// What a framework needs around its `build` script to produce a server for Node.js, without an edit of the project.
+
+import { cpSync, existsSync, mkdirSync, readdirSync, realpathSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import { dirname, join, relative, resolve } from "node:path";
+import { pathToFileURL } from "node:url";
+import { networkOptions, NPM_OPTIONS, readIfPresent, run } from "../install.mjs";
+import { BuildError, say } from "../report.mjs";
+import { ancestors, dependenciesOf } from "./workspace.mjs";
+
+/** @typedef {(variables: Record<string, string>) => void} Build Runs the script with further variables. */
+
+const NODE_ADAPTER = "@sveltejs/adapter-node";
+
+/** @param {string} name @param {string} directory */
+function findPackage(name, directory) {
+  return ancestors(directory).map((path) => join(path, "node_modules", name)).find(existsSync);
+}
+
+/** The text of a tool's settings in a directory. @param {string} directory @param {RegExp} pattern Matches the files' names. */
+function settingsText(directory, pattern) {
+  return readdirSync(directory).filter((name) => pattern.test(name)).map((name) => readIfPresent(join(directory, name))).join("\n");
+}
+
+/** Builds the standalone server, and adds the files that Next.js leaves to a CDN. @param {string} directory @param {string} root The workspace's. @param {Build} build */
+function buildNext(directory, root, build) {
+  const started = Date.now();
+  // Next.js would take the topmost directory with a lock file as the root, which moves the server.
+  build({ NEXT_PRIVATE_STANDALONE: "true", NEXT_PRIVATE_OUTPUT_TRACE_ROOT: realpathSync(root) });
+  const records = [".", ...readdirSync(directory).filter((name) => name.startsWith("."))].flatMap((parent) => (statSync(join(directory, parent)).isDirectory() ? readdirSync(join(directory, parent)).map((name) => join(directory, parent, name, "required-server-files.json")) : []));
+  const [record] = records.filter(existsSync).sort((a, b) => statSync(b).mtimeMs - statSync(a).mtimeMs);
+  const { config, relativeAppDir = "" } = JSON.parse(readIfPresent(record ?? "") || "{}");
+  const server = join(dirname(record ?? "."), "standalone", relativeAppDir);
+  if (config?.output !== "standalone" || !existsSync(join(server, "server.js"))) {
+    // A tool such as Turborepo withholds the variables, and a `build` script may use Next.js for something else.
+    if (!record || statSync(record).mtimeMs < started) return say("the `build` script has not built a server of Next.js");
+    throw new BuildError(`Next.js has built no standalone server; set \`output: "standalone"\` in its settings in ${resolve(directory)}`);
+  }
+  const output = relative(directory, dirname(record));
+  for (const name of [join(output, "static"), "public"].filter((one) => existsSync(join(directory, one)))) {
+    cpSync(join(directory, name), join(server, name), { recursive: true, preserveTimestamps: true, verbatimSymlinks: true });
+  }
+  say(`the server of Next.js is ${join(server, "server.js")}`);
+}
+
+/** Installs the Node.js adapter where it finds the project's SvelteKit, but no manager lists it. Returns its directory. @param {string} directory @param {string} root @param {string} version */
+function installNodeAdapter(directory, root, version) {
+  const prefix = resolve(directory, "node_modules/.euston-sveltekit");
+  const stamp = join(prefix, "version");
+  if (readIfPresent(stamp) !== version) {
+    rmSync(prefix, { recursive: true, force: true });
+    mkdirSync(prefix, { recursive: true });
+    symlinkSync(resolve(root, ".npmrc"), join(prefix, ".npmrc"));
+    run(["npm", "install", `${NODE_ADAPTER}@${version}`, "--legacy-peer-deps", "--include=optional", ...NPM_OPTIONS, ...networkOptions(), "--prefix", realpathSync(prefix)], `${NODE_ADAPTER} ${version}`, { cwd: prefix });
+    writeFileSync(stamp, version);
+  }
+  return join(prefix, "node_modules", NODE_ADAPTER);
+}
+
+/** adapter-auto chooses the Node.js adapter in Google's buildpacks, and would add it to package.json if it did not find it. @param {string} directory @param {string} root @param {string} auto Its directory. @param {Build} build */
+async function buildSvelteKit(directory, root, auto, build) {
+  /** @type {{ adapters: { module: string, version?: string }[] }} */
+  const { adapters } = await import(pathToFileURL(join(auto, "adapters.js")).href);
+  const version = adapters.find(({ module }) => module === NODE_ADAPTER)?.version;
+  if (!version) throw new BuildError(`this release of @sveltejs/adapter-auto cannot build a server for Node.js; update it, or use ${NODE_ADAPTER}`);
+  const link = join(directory, "node_modules", NODE_ADAPTER);
+  const found = findPackage(NODE_ADAPTER, directory);
+  if (found && !realpathSync(found).includes("/.euston-sveltekit/")) return build({ GCP_BUILDPACKS: "1" });
+  const installed = installNodeAdapter(directory, root, version);
+  mkdirSync(dirname(link), { recursive: true });
+  rmSync(link, { force: true });
+  symlinkSync(installed, link);
+  try {
+    build({ GCP_BUILDPACKS: "1" });
+  } finally {
+    rmSync(link, { force: true });
+  }
+}
+
+/** Nuxt and the others build such a server by themselves. @param {import("./workspace.mjs").Package} one @param {string} root The workspace's. @param {Build} build */
+export async function buildServer(one, root, build) {
+  const { directory } = one;
+  if (Object.hasOwn(dependenciesOf(one), "next")) return buildNext(directory, root, build);
+  const auto = settingsText(directory, /^(svelte|vite)\.config\.[cm]?[jt]s$/).includes("@sveltejs/adapter-auto") && findPackage("@sveltejs/adapter-auto", directory);
+  return auto ? buildSvelteKit(directory, root, auto, build) : build({});
+}
