@@ -6,7 +6,7 @@ use anyhow::ensure;
 use euston_api::keyvalue::{ANNOTATION, declared};
 use euston_api::names;
 use euston_spin::{BucketScope, ENV_LISTEN_ADDR, PREFIX_ANNOTATION, SCOPE_ANNOTATION, own_bucket};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::json::{items, text};
 use super::plan::Plan;
@@ -34,30 +34,19 @@ pub(super) fn used_by(workload: &Value) -> BTreeSet<&str> {
     buckets.filter(|_| uses_buckets).collect()
 }
 
-/// Applies the scope to the workload.
-pub(super) fn annotate(
-    workload: &mut Value,
-    plan: &Plan,
-    scope: BucketScope,
-) -> anyhow::Result<()> {
-    let is_own = scope == BucketScope::Application;
-    if !plan.uses_buckets && !is_own {
-        return Ok(());
+/// The buckets that the pods may open.
+pub(super) fn names(plan: &Plan, scope: BucketScope) -> anyhow::Result<Vec<String>> {
+    if scope != BucketScope::Application {
+        return Ok(plan.buckets.iter().cloned().collect());
     }
-    workload["metadata"]["annotations"][SCOPE_ANNOTATION] = json!(scope.as_str());
-    if is_own {
-        let own = Vec::from_iter(plan.buckets.iter().map(|name| own_bucket(&plan.name, name)));
-        for name in &own {
-            ensure!(
-                names::dns1123_subdomain(name).is_empty(),
-                "the bucket name {name} is too long"
-            );
-        }
-        let annotations = &mut workload["spec"]["template"]["metadata"]["annotations"];
-        annotations[ANNOTATION] = json!(own.join(","));
-        annotations[PREFIX_ANNOTATION] = json!(plan.name);
+    let own = Vec::from_iter(plan.buckets.iter().map(|name| own_bucket(&plan.name, name)));
+    for name in &own {
+        ensure!(
+            names::dns1123_subdomain(name).is_empty(),
+            "the bucket name {name} is too long"
+        );
     }
-    Ok(())
+    Ok(own)
 }
 
 /// Printed manifests may be applied over a deployed application, so the edition does not change their bucket scope.

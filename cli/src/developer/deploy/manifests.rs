@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base64::prelude::{BASE64_STANDARD, Engine};
 use euston_api::canary::ROLLOUT_CHECK;
 use euston_api::keyvalue;
 use euston_api::labels::RESTART_ON_CONFIG_CHANGE;
@@ -12,20 +11,37 @@ use euston_api::scaling::{
     SCALE_TO_ZERO, SUBSCRIPTIONS,
 };
 use euston_builder::project::NAME_LABEL;
-use euston_images::Digest;
 use euston_release::commands::{NAMED_WORKERS, READY_SECONDS, SANDBOX_WORKERS};
 use euston_release::{Exposure, Https, Objects};
-use euston_spin::{BucketScope, RUNTIME_CONFIG_PATH};
+use euston_spin::{BucketScope, PREFIX_ANNOTATION, SCOPE_ANNOTATION};
+use k8s_openapi::ByteString;
+use k8s_openapi::api::apps::v1::{
+    Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment,
+};
+use k8s_openapi::api::batch::v1::{Job, JobSpec};
+use k8s_openapi::api::core::v1::{PodTemplateSpec, Secret};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::plan::{CONFIG_KEY, Plan};
+use super::plan::Plan;
 use super::settings::Settings;
 use super::variables::Setting;
 use super::workload::Workload;
-use super::{buckets, events, gateway, limits};
+use super::{buckets, events, gateway, limits, pod};
 
 const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
 const CONSUMER_GROUP: &str = "euston.dev/consumer-group";
+
+type Strings = BTreeMap<String, String>;
+
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum Manifest {
+    Deployment(Box<Deployment>),
+    Job(Box<Job>),
+}
 
 /// Everything that one write of the workload commits.
 pub(super) struct Release<'a> {
@@ -35,7 +51,7 @@ pub(super) struct Release<'a> {
     pub(super) replicas: i32,
     pub(super) exposure: Exposure,
     /// The pods' annotations for their data.
-    pub(super) data: BTreeMap<String, String>,
+    pub(super) data: Strings,
     pub(super) scope: BucketScope,
     /// The subscriptions and schedules; `None` if the release leaves them alone.
     pub(super) events: Option<Vec<Declaration>>,
@@ -72,17 +88,20 @@ pub(super) fn plain(plan: &Plan, settings: &Settings) -> anyhow::Result<Vec<Valu
     } = none.with(&release.exposure, true, None);
     let derived = [service, ingress].into_iter().filter(|one| !one.is_null());
     let mut objects = events::manifests(plan, settings);
-    objects.extend(release.secret());
+    objects.extend(release.secret().map(|secret| json!(secret)));
     objects.extend(derived.map(|one| release.in_namespace(one)));
-    objects.push(release.workload()?);
+    objects.push(json!(release.workload()?));
     Ok(objects)
 }
 
 impl Release<'_> {
-    fn labels(&self) -> Value {
-        json!({NAME_LABEL: self.plan.name, "app": self.plan.name})
+    fn labels(&self) -> Strings {
+        [NAME_LABEL, "app"]
+            .map(|key| (key.to_owned(), self.plan.name.clone()))
+            .into()
     }
 
+    /// For the objects of `euston_release`, which are JSON.
     fn in_namespace(&self, mut object: Value) -> Value {
         if let Some(namespace) = &self.settings.namespace {
             object["metadata"]["namespace"] = json!(namespace);
@@ -90,196 +109,153 @@ impl Release<'_> {
         object
     }
 
-    fn object(
-        &self,
-        api_version: &str,
-        kind: &str,
-        name: &str,
-        field: &str,
-        content: &Value,
-    ) -> Value {
-        let metadata = json!({"name": name, "labels": self.labels()});
-        self.in_namespace(
-            json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, field: content}),
-        )
+    fn metadata(&self, name: String, annotations: Strings) -> ObjectMeta {
+        ObjectMeta {
+            name: Some(name),
+            namespace: self.settings.namespace.clone(),
+            labels: Some(self.labels()),
+            annotations: Some(annotations).filter(|all| !all.is_empty()),
+            ..ObjectMeta::default()
+        }
     }
 
     /// The generated Secret, which is written before the workload that names it.
-    pub(super) fn secret(&self) -> Option<Value> {
+    pub(super) fn secret(&self) -> Option<Secret> {
         let secrets = Some(self.plan.secrets()).filter(|all| !all.is_empty())?;
-        let data = (secrets.into_iter()).map(|(key, value)| (key, BASE64_STANDARD.encode(value)));
-        Some(self.object(
-            "v1",
-            "Secret",
-            &secret_name(self.plan),
-            "data",
-            &data.collect(),
-        ))
+        let data =
+            (secrets.into_iter()).map(|(key, value)| (key.to_owned(), ByteString(value.into())));
+        Some(Secret {
+            metadata: self.metadata(pod::secret_name(self.plan), Strings::new()),
+            data: Some(data.collect()),
+            ..Secret::default()
+        })
     }
 
-    /// The Deployment or Job.
-    pub(super) fn workload(&self) -> anyhow::Result<Value> {
-        let (plan, settings, replicas) = (self.plan, self.settings, self.replicas);
-        let (selector, labels) = (json!({NAME_LABEL: plan.name}), self.labels());
-        let buckets = Vec::from_iter(plan.buckets.iter().cloned()).join(",");
-        let mut template = json!({
-            "metadata": {"labels": labels, "annotations": {keyvalue::ANNOTATION: buckets}},
-            "spec": pod_spec(plan, settings),
-        });
-        for (key, value) in &self.data {
-            annotate(&mut template, key, Some(value));
-        }
-        annotate(&mut template, SANDBOX_REQUESTS, settings.sandbox_requests);
-        annotate(&mut template, SANDBOX_WORKERS, settings.sandbox.workers);
-        annotate(
-            &mut template,
-            NAMED_WORKERS,
-            (!plan.workers.is_empty()).then(|| json!(plan.workers)),
-        );
-        let timeout = settings.limits.request_timeout.map(|limit| limit.as_secs());
-        annotate(&mut template, REQUEST_TIMEOUT, timeout);
-        annotate(
-            &mut template,
-            REQUESTS_AT_ONCE,
-            settings.limits.requests_at_once,
-        );
-        let subjects = (!settings.subjects.is_empty()).then(|| settings.subjects.join(","));
-        annotate(&mut template, SUBSCRIPTIONS, subjects);
-        annotate(
-            &mut template,
-            CONSUMER_GROUP,
-            settings.consumer_group.as_ref(),
-        );
-        annotate(&mut template, RELEASE, Some(json!(self.exposure)));
-        let declared = self.events.as_deref().unwrap_or_default();
-        let lists_events = self.events.is_some() && plan.workload != Workload::Job;
-        annotate(&mut template, EVENTS, lists_events.then(|| json!(declared)));
-        let paths = Vec::from_iter(
-            declared
-                .iter()
-                .map(|one| one.path.as_deref().unwrap_or("/"))
-                .chain(self.draining_paths.iter().map(String::as_str)),
-        );
-        let is_protected = plan.workload.protects_event_paths(settings) && !paths.is_empty();
-        annotate(
-            &mut template,
-            DELIVERY_PATHS,
-            is_protected.then(|| paths.join(" ")),
-        );
-        let mut workload = if plan.workload == Workload::Job {
-            template["spec"]["restartPolicy"] = json!("Never");
-            let spec = json!({"completions": replicas, "parallelism": replicas, "backoffLimit": 0, "template": template});
-            self.object("batch/v1", "Job", &plan.name, "spec", &spec)
-        } else {
-            // A version that does not start must not take capacity from the one that serves.
-            let strategy = json!({"rollingUpdate": {"maxSurge": "100%", "maxUnavailable": 0}});
-            let spec = json!({"replicas": replicas, "selector": {"matchLabels": selector}, "strategy": strategy, "template": template});
-            self.object("apps/v1", "Deployment", &plan.name, "spec", &spec)
+    pub(super) fn workload(&self) -> anyhow::Result<Manifest> {
+        let (plan, replicas) = (self.plan, Some(self.replicas));
+        let metadata = self.metadata(plan.name.clone(), self.annotations());
+        let template = PodTemplateSpec {
+            metadata: Some(ObjectMeta {
+                labels: Some(self.labels()),
+                annotations: Some(self.pod_annotations()?),
+                ..ObjectMeta::default()
+            }),
+            spec: Some(pod::spec(plan, self.settings)),
         };
-        if plan.workload == Workload::Daemon {
-            workload["spec"]["minReadySeconds"] = json!(READY_SECONDS);
+        if plan.workload == Workload::Job {
+            let spec = JobSpec {
+                completions: replicas,
+                parallelism: replicas,
+                backoff_limit: Some(0),
+                template,
+                ..JobSpec::default()
+            };
+            return Ok(Manifest::Job(Box::new(Job {
+                metadata,
+                spec: spec.into(),
+                status: None,
+            })));
         }
-        let idle = settings
-            .scaling
-            .to_zero
-            .map(|idle| format!("{}s", idle.as_secs()));
-        annotate(&mut workload, SCALE_TO_ZERO, idle);
-        annotate(&mut workload, REPLICAS_MIN, settings.scaling.min);
-        annotate(&mut workload, REPLICAS_MAX, settings.scaling.max);
-        annotate(
-            &mut workload,
-            REQUESTS_PER_POD,
-            limits::requests_per_pod(settings),
-        );
-        annotate(
-            &mut workload,
-            ROLLOUT_CHECK,
-            plan.workload.has_rollout_check(settings).then_some(true),
-        );
+        // A version that does not start must not take capacity from the one that serves.
+        let rolling_update = RollingUpdateDeployment {
+            max_surge: Some(IntOrString::String("100%".to_owned())),
+            max_unavailable: Some(IntOrString::Int(0)),
+        };
+        let spec = DeploymentSpec {
+            replicas,
+            selector: LabelSelector {
+                match_labels: Some([(NAME_LABEL.to_owned(), plan.name.clone())].into()),
+                match_expressions: None,
+            },
+            strategy: Some(DeploymentStrategy {
+                rolling_update: Some(rolling_update),
+                type_: None,
+            }),
+            min_ready_seconds: (plan.workload == Workload::Daemon)
+                .then_some(READY_SECONDS.cast_signed()),
+            template,
+            ..DeploymentSpec::default()
+        };
+        Ok(Manifest::Deployment(Box::new(Deployment {
+            metadata,
+            spec,
+            status: None,
+        })))
+    }
+
+    /// Those of the workload, which are no part of a revision.
+    fn annotations(&self) -> Strings {
+        let (plan, settings, scaling) = (self.plan, self.settings, self.settings.scaling);
         let is_reference = |setting: &Setting| matches!(setting, Setting::Reference { .. });
         let restarts = plan.workload != Workload::Job && plan.env.values().any(is_reference);
-        annotate(
-            &mut workload,
-            RESTART_ON_CONFIG_CHANGE,
-            restarts.then_some(true),
-        );
-        buckets::annotate(&mut workload, plan, self.scope)?;
-        Ok(workload)
+        let has_scope = plan.uses_buckets || self.scope == BucketScope::Application;
+        present([
+            (
+                SCALE_TO_ZERO,
+                scaling.to_zero.map(|idle| format!("{}s", idle.as_secs())),
+            ),
+            (REPLICAS_MIN, text(scaling.min)),
+            (REPLICAS_MAX, text(scaling.max)),
+            (REQUESTS_PER_POD, text(limits::requests_per_pod(settings))),
+            (
+                ROLLOUT_CHECK,
+                text(plan.workload.has_rollout_check(settings).then_some(true)),
+            ),
+            (RESTART_ON_CONFIG_CHANGE, text(restarts.then_some(true))),
+            (
+                SCOPE_ANNOTATION,
+                text(has_scope.then(|| self.scope.as_str())),
+            ),
+        ])
+    }
+
+    fn pod_annotations(&self) -> anyhow::Result<Strings> {
+        let (plan, settings) = (self.plan, self.settings);
+        let declared = self.events.as_deref().unwrap_or_default();
+        let lists_events = self.events.is_some() && plan.workload != Workload::Job;
+        let paths = declared
+            .iter()
+            .map(|one| one.path.as_deref().unwrap_or("/"));
+        let paths = Vec::from_iter(paths.chain(self.draining_paths.iter().map(String::as_str)));
+        let is_protected = plan.workload.protects_event_paths(settings) && !paths.is_empty();
+        let is_own = self.scope == BucketScope::Application;
+        let mut all = present([
+            (
+                keyvalue::ANNOTATION,
+                Some(buckets::names(plan, self.scope)?.join(",")),
+            ),
+            (PREFIX_ANNOTATION, is_own.then(|| plan.name.clone())),
+            (SANDBOX_REQUESTS, text(settings.sandbox_requests)),
+            (SANDBOX_WORKERS, text(settings.sandbox.workers)),
+            (
+                NAMED_WORKERS,
+                text((!plan.workers.is_empty()).then(|| json!(plan.workers))),
+            ),
+            (
+                REQUEST_TIMEOUT,
+                text(settings.limits.request_timeout.map(|limit| limit.as_secs())),
+            ),
+            (REQUESTS_AT_ONCE, text(settings.limits.requests_at_once)),
+            (
+                SUBSCRIPTIONS,
+                (!settings.subjects.is_empty()).then(|| settings.subjects.join(",")),
+            ),
+            (CONSUMER_GROUP, settings.consumer_group.clone()),
+            (RELEASE, text(Some(json!(self.exposure)))),
+            (EVENTS, text(lists_events.then(|| json!(declared)))),
+            (DELIVERY_PATHS, is_protected.then(|| paths.join(" "))),
+        ]);
+        all.extend(self.data.clone());
+        Ok(all)
     }
 }
 
-fn annotate(object: &mut Value, key: &str, value: Option<impl ToString>) {
-    if let Some(value) = value {
-        object["metadata"]["annotations"][key] = json!(value.to_string());
-    }
+fn text(value: Option<impl ToString>) -> Option<String> {
+    value.map(|value| value.to_string())
 }
 
-/// Includes a hash of the contents, so that a change replaces the pods and a rollback restores the values.
-fn secret_name(plan: &Plan) -> String {
-    let digest = Digest::of(json!([plan.name, plan.secrets()]).to_string().as_bytes()).to_string();
-    format!("{}-{:.10}", plan.name, digest.trim_start_matches("sha256:"))
-}
-
-fn pod_spec(plan: &Plan, settings: &Settings) -> Value {
-    // Kubernetes expands `$(NAME)` in values and arguments.
-    let literal = |text: &String| json!(text.replace('$', "$$"));
-    let generated = secret_name(plan);
-    let from_secret = |name: &String, secret: &String, key: &String| json!({"name": name, "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}});
-    let env = plan.env.iter().map(|(name, setting)| match setting {
-        Setting::Plain(value) => json!({"name": name, "value": literal(value)}),
-        Setting::Hidden(_) => from_secret(name, &generated, name),
-        Setting::Reference { secret, key } => from_secret(name, secret, key),
-    });
-    let mut env = Vec::from_iter(env);
-    // The order of earlier versions, so that the same settings give the same pods.
-    env.sort_by_key(|variable| variable["valueFrom"].is_object());
-    let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
-    if plan.config.is_some() {
-        volumes.push(json!({"name": "config", "secret": {"secretName": generated}}));
-        mounts.push(json!({"name": "config", "mountPath": RUNTIME_CONFIG_PATH, "subPath": CONFIG_KEY, "readOnly": true}));
-    }
-    let claims: BTreeSet<_> = settings.volumes.iter().map(|(claim, _)| claim).collect();
-    for (index, claim) in claims.into_iter().enumerate() {
-        let name = format!("volume-{index}");
-        volumes.push(json!({"name": name, "persistentVolumeClaim": {"claimName": claim}}));
-        let paths = settings.volumes.iter().filter(|(other, _)| other == claim);
-        mounts.extend(paths.map(|(_, path)| json!({"name": name, "mountPath": path})));
-    }
-    let mut container = json!({"name": plan.name, "image": plan.image, "terminationMessagePolicy": "FallbackToLogsOnError"});
-    for (resource, limit) in [
-        ("memory", &settings.limits.memory),
-        ("cpu", &settings.limits.cpu),
-    ] {
-        if let Some(limit) = limit {
-            container["resources"]["limits"][resource] = json!(limit);
-        }
-    }
-    if let Some(port) = plan.workload.socket_port() {
-        container["readinessProbe"] = json!({"tcpSocket": {"port": port}, "periodSeconds": 1});
-    }
-    let ports = plan
-        .workload
-        .port()
-        .map(|port| json!({"containerPort": port}));
-    set_list(&mut container, "ports", Vec::from_iter(ports));
-    set_list(
-        &mut container,
-        "args",
-        settings.args.iter().map(literal).collect(),
-    );
-    set_list(&mut container, "env", env);
-    set_list(&mut container, "volumeMounts", mounts);
-    // Few guests call the API server, and a token costs a request and files for each pod.
-    let mut spec = json!({"containers": [container], "automountServiceAccountToken": false});
-    if let Some(period) = limits::grace_period(settings, plan.workload, plan.is_resident) {
-        spec["terminationGracePeriodSeconds"] = json!(period.as_secs());
-    }
-    set_list(&mut spec, "volumes", volumes);
-    spec
-}
-
-fn set_list(object: &mut Value, field: &str, items: Vec<Value>) {
-    if !items.is_empty() {
-        object[field] = items.into();
-    }
+fn present(all: impl IntoIterator<Item = (&'static str, Option<String>)>) -> Strings {
+    let all = all.into_iter();
+    all.filter_map(|(key, value)| Some((key.to_owned(), value?)))
+        .collect()
 }

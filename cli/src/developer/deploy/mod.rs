@@ -28,6 +28,7 @@ mod logs;
 mod manifests;
 mod migrate;
 mod plan;
+mod pod;
 mod probe;
 mod process_mode;
 pub(crate) mod progress;

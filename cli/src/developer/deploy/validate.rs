@@ -133,7 +133,7 @@ pub(super) async fn run(
         data: data_annotations(target, plan, existing.workload(), warnings).await?,
         scope: bucket_scope(target, settings, plan, existing.workload(), warnings).await?,
     };
-    let (mut workload, current_port) = (release.workload()?, objects.node_port());
+    let (mut workload, current_port) = (json!(release.workload()?), objects.node_port());
     if let Some(command) = &plan.release_command {
         annotate(
             &mut workload["spec"]["template"],
@@ -163,8 +163,9 @@ pub(super) async fn run(
         trial["metadata"]["name"] = format!("{name:.55}-dry-run").into();
     }
     let accepted = write(target, settings, &trial, true).await?;
-    if let Some(secret) = release.secret() {
-        target.apply(&secret, true).await?;
+    let secret = release.secret().map(|secret| json!(secret));
+    if let Some(secret) = &secret {
+        target.apply(secret, true).await?;
     }
     if let Some(port) = settings
         .node_port
@@ -177,7 +178,7 @@ pub(super) async fn run(
         is_unchanged: accepted["spec"]["template"] == existing.deployment["spec"]["template"],
         existing,
         workload,
-        secret: release.secret(),
+        secret,
         replicas: release.replicas,
         exposure,
         events,
