@@ -4,9 +4,11 @@ import json
 import os
 import pty
 import select
+import shutil
 import sys
+from pathlib import Path
 
-from harness import HOST, PATIENCE, Project, assert_equal, output, started
+from harness import HOST, PATIENCE, Project, assert_equal, get, output, started, until
 from peers import tls_servers
 
 # Each has the same output and exit code under CPython.
@@ -142,6 +144,29 @@ def administration(project: Project) -> None:
         for wait in ("time.sleep(99)", "input(), input()"):
             program = f"import time\ntry: print('waiting'), {wait}\nexcept KeyboardInterrupt: print('cleaned up')"
             converse(project, ["python", "-c", program], [("waiting\r", "\x03"), ("cleaned up\r", "")])
+    installed(project)
+
+
+def installed(other: Project) -> None:
+    """A project that expects `uv sync` to install it."""
+    project = Project(other.euston, shutil.copytree(Path(__file__).parent / "installed", other.path.with_name("installed")))
+    shutil.copy(other.path / "requirements.txt", project.path)
+    settings = "packages.install = 'project'\nrelease.command = 'notes release'\nworkers = [{name = 'jobs', command = 'notes work'}]"
+    with project.deployed("notes", "web.py:app", settings) as port:
+        assert get(port, "/") == "notes 1.2.3"
+        assert output(project.run(project.euston, "app", "run", "--", "notes", "a b")) == "notes 1.2.3 a b\n"
+        assert output(project.execute("notes", "flask", "--app", "web", "greet")) == "hello from a plugin\n"
+        until("the worker has started", lambda: "notes 1.2.3 work" in project.run("kubectl", "logs", "deploy/notes-jobs").stdout)
+        files = snapshot_files(project)
+        pyproject = project.path / "pyproject.toml"
+        pyproject.write_text(pyproject.read_text().replace("1.2.3", "1.2.4"))
+        done = project.try_deploy("notes", "web.py:app", settings)
+        assert done.returncode == 0 and "notes 1.2.4 release" in done.stderr and snapshot_files(project) == files, done
+
+
+def snapshot_files(project: Project) -> list[tuple[Path, int, int]]:
+    build = project.path / ".euston/build"
+    return [(path, path.stat().st_ino, path.stat().st_mtime_ns) for path in [build / "app.wasm", *sorted(build.glob("shared/**/*"))]]
 
 
 def life(project: Project) -> None:
@@ -153,8 +178,7 @@ def life(project: Project) -> None:
         done = project.try_deploy(name, entry, "")
         project.run(project.euston, "app", "delete", "--yes", name)
         assert done.returncode != 0 and "KeyError: 'GREETING'" in done.stderr, done
-        build = project.path / ".euston/build"
-        before, files = files, [(path, path.stat().st_ino, path.stat().st_mtime_ns) for path in [build / "app.wasm", *sorted(build.glob("shared/**/*"))]]
+        before, files = files, snapshot_files(project)
         assert before is None or (before == files and "Resolving" not in done.stderr)
     for wait in ("sleep", "event", "socket", "asyncio"):
         with project.deployed(wait, "worker.py", f"worker = true\nenv.WAIT = '{wait}'"):

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from packaging.requirements import InvalidRequirement, Requirement
-from packaging.utils import canonicalize_name
+from packaging.utils import InvalidName, canonicalize_name
 
 from .system import BuildError
 
@@ -52,8 +52,10 @@ def parse(text: str) -> Choices:
         install, omit, override = table.get("install", "dependencies"), table.get("omit", []), table.get("override", [])
         if install not in ("project", "dependencies") or not all(isinstance(part, list) for part in (omit, override)):
             raise ValueError("unexpected value")
-        choices = Choices(install == "project", list(map(canonicalize_name, omit)), override)
+        choices = Choices(install == "project", [canonicalize_name(name, validate=True) for name in omit], override)
         both = choices.overridden.intersection(choices.omit)
+    except InvalidName as error:
+        raise BuildError(f"`omit` under {TABLE} must list the names of Python packages: {error}") from None
     except InvalidRequirement as error:
         raise BuildError("\n  ".join([f"`override` under {TABLE} has an invalid requirement:", *str(error).splitlines()])) from None
     except (ValueError, TypeError, AttributeError, RecursionError) as error:

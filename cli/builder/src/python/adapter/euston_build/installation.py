@@ -50,12 +50,14 @@ def prepare(toolchain: Toolchain) -> None:
     state = json.loads(STAMP.read_text()) if STAMP.is_file() else {}
     if state.get("digest") != identify(toolchain, project, before) or not SITE.is_dir():
         remove(STAMP)
-        problem = install(toolchain, project)
-        after = scan()
-        written = [path for path in after if after[path] != before.get(path)]
-        native = sorted(path for path in [*written, *map(str, files())] if EXTENSION.fullmatch(path))
-        problem = problem or (f"the project's native code is built for this machine, and cannot run: {', '.join(native)}" if native else "")
-        state = {"digest": identify(toolchain, project, after), "warning": problem}
+        if problem := install(toolchain, project):
+            # The cause may pass, so the next build tries again.
+            state = {"warning": problem}
+        else:
+            after = scan()
+            written = [*(path for path in after if after[path] != before.get(path)), *map(str, files())]
+            native = ", ".join(sorted(filter(EXTENSION.fullmatch, written)))
+            state = {"digest": identify(toolchain, project, after), "warning": native and f"the project's native code is built for this machine, and cannot run: {native}"}
         STAMP.write_text(json.dumps(state))
     if state["warning"]:
         warn(state["warning"])
@@ -122,6 +124,7 @@ def install(toolchain: Toolchain, project: Manifest) -> str:
     if result.returncode == 0:
         relocate(SITE, Path.cwd())
         return ""
+    remove(SITE)
     line = choices.read().omit_line([project.name]) if project.name else 'install = "dependencies"'
     problem = f"{failure('cannot install the project itself', result)}\n  If it runs without being installed, write under {choices.TABLE}: {line}"
     if project.must_install:

@@ -26,7 +26,7 @@ EXTENSION = re.compile(r".*\.(so(\.[\d.]+)?|pyd|dylib)")
 UNUSED = {".c", ".cpp", ".h", ".pxd", ".pxi", ".pyx", ".pyi", ".po"}
 # An old release has wheels only for old versions of Python. Their Python code is the same.
 WHEEL_VERSIONS = [PYTHON, "3.12", "3.10", "3.8"]
-LINUX_WHEEL = re.compile(r"-(?:cp3(\d+)-(?:cp3\d+|abi3)|py3-none)-[^/-]*manylinux[^/-]*x86_64\.whl$")
+LINUX_WHEEL = re.compile(r"-(?:cp3(\d+)-cp3\d+m?|cp3\d+-abi3|py3-none)-[^/-]*manylinux[^/-]*x86_64\.whl$")
 DOWNLOADS_AT_ONCE = 4
 
 

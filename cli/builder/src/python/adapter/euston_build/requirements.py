@@ -77,6 +77,10 @@ class Request:
     options: list[str] = field(default_factory=list)
     markers: dict[str, str] = field(default_factory=lambda: MARKERS)
 
+    @property
+    def is_empty(self) -> bool:
+        return not (self.files or self.lines or self.options)
+
 
 def read_toml(path: Path) -> dict[str, Any]:
     if not path.is_file():

@@ -11,13 +11,14 @@ from pathlib import Path
 from packaging.requirements import InvalidRequirement
 from packaging.specifiers import SpecifierSet
 
-from . import choices, frozen, graph, manifest, plan
+from . import choices, frozen, graph, manifest, plan, survey
 from .choices import TABLE, Choices
 from .graph import Graph
 from .manifest import Manifest
 from .native import origin, recipes
-from .requirements import LEFT_OUT, Package, Request, compile_command, compile_lock, is_current, mark_current, read_toml, select, supported, write_text
-from .system import BuildError, PackageError, cached, failure, say, warn
+from .requirements import LEFT_OUT, Package, Request, compile_lock, read_toml, select, supported
+from .survey import GREENLET
+from .system import BuildError, PackageError, say, warn
 from .toolchain import PYTHON, Toolchain
 
 # Native packages, and the packages that work without them.
@@ -25,8 +26,6 @@ ACCELERATORS = {
     "hiredis": {"redis"},
     "brotli": {"aiohttp", "httpx", "urllib3", "whitenoise"},
 }
-# An application needs this one to run, unlike the servers and tools that are left out with it.
-GREENLET = "greenlet"
 # An override of these is meant for the builds of source packages, whose requirements uv does not report.
 BUILD_TOOLS = set("cython flit-core hatch-vcs hatchling pbr pdm-backend poetry-core setuptools setuptools-scm uv-build wheel".split())
 CHANGES_SHOWN_MAX = 5
@@ -68,7 +67,7 @@ def resolve(toolchain: Toolchain, state: Path) -> Resolution:
         check_lock(project)
         found = graph.parse(frozen.export(toolchain, project.locks[0], state / "locked.txt").read_text(encoding="utf-8"), request.markers)
     else:
-        found = survey(toolchain, state, request, packages)
+        found = survey.run(toolchain, state, request, packages)
     chains = found.chains(request.excludes)
     dropped = [name for name in ACCELERATORS if name in packages and is_optional(packages[name], found, state)]
     result = supported(toolchain, state, {name: package for name, package in packages.items() if name not in dropped})
@@ -88,37 +87,9 @@ def choose(toolchain: Toolchain, state: Path, project: Manifest, chosen: Choices
         # As `uv lock` would after a change of the project. A preference with an index would not apply to a mirror.
         preferred = re.sub(r"^index = .*\n", "", exported.read_text(encoding="utf-8"), flags=re.MULTILINE)
         request = replace(request, pins=[pin for pin in request.pins if " @ " in pin], preferred=preferred)
-    if not (request.files or request.lines or request.options):
+    if request.is_empty:
         return {}, request
     return compile_lock(toolchain, state / "pylock.toml", request), request
-
-
-def survey(toolchain: Toolchain, state: Path, request: Request, packages: dict[str, Package]) -> Graph:
-    """Resolves again with an empty package in place of each excluded one, to learn what requires those."""
-    output = state / "required.txt"
-    if not (request.files or request.lines or request.options):
-        return Graph()
-    inputs = [*compile_command(toolchain, request)[1], [(package.name, package.version) for package in packages.values()]]
-    if not is_current(output, inputs):
-        # An override loses the markers of a requirement, and SQLAlchemy requires greenlet only on other machines.
-        exact = [name for name in request.excludes if name != GREENLET]
-        for replaced, options in ((exact, ["--offline"]), (exact, []), (request.excludes, ["--offline"])):
-            write_text(output, "".join(f"{package.name}=={package.version}\n" for package in packages.values() if package.version))
-            pins = [pin for pin in request.pins if choices.name_of(pin) not in replaced]
-            changed = replace(request, excludes=[], pins=pins, overrides=[*request.overrides, *map(empty_package, replaced)])
-            result = toolchain.uv_once(["pip", *compile_command(toolchain, changed)[0], *options, "--no-header", "--output-file", output])
-            if result.returncode == 0:
-                mark_current(output, inputs)
-                break
-        else:
-            warn(str(failure("cannot tell which packages are left out, and what requires them", result)))
-            return Graph(others=set(request.excludes))
-    return graph.parse(output.read_text(encoding="utf-8"), request.markers)
-
-
-def empty_package(name: str) -> str:
-    text = f'[project]\nname = "{name}"\nversion = "0"\n'
-    return f"{name} @ {cached(f'empty/{name}', lambda target: write_text(target / 'pyproject.toml', text)).as_uri()}"
 
 
 def is_optional(package: Package, found: Graph, state: Path) -> bool:

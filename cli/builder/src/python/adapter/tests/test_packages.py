@@ -132,7 +132,14 @@ def test_a_package_can_be_omitted_or_overridden(project: Project, kind: str, ins
     assert "`omit` under [packages] in euston.toml names wyre," in project.said and "names other, which" in project.said
 
 
-@pytest.mark.parametrize(("choices", "message"), [({"override": ["a=>1"]}, "invalid requirement"), ({"omit": ["A_b"], "override": ["a-b<2"]}, "both omits and overrides a-b")])
+@pytest.mark.parametrize(
+    ("choices", "message"),
+    [
+        ({"override": ["a=>1"]}, "invalid requirement"),
+        ({"omit": ["a/b"]}, "names of Python packages"),
+        ({"omit": ["A_b"], "override": ["a-b<2"]}, "both omits and overrides a-b"),
+    ],
+)
 def test_contradictory_or_invalid_choices_are_refused(project: Project, choices: dict[str, list[str]], message: str) -> None:
     with pytest.raises(BuildError, match=message):
         project.resolve("project", **choices)
@@ -197,6 +204,13 @@ def test_a_mirror_supplies_the_files_that_a_lock_has_from_pypi(project: Project,
     assert project.resolve() == "queue1 wire1"
     packages.fetch(project.tools, project.packages[0], home / "target", STATE)
     assert (home / "target/queue.py").is_file()
+
+
+def test_a_constraint_on_a_package_that_is_left_out_causes_no_warning(project: Project) -> None:
+    Path("requirements.txt").write_text("-c pins.txt\ngunicorn\n")
+    Path("pins.txt").write_text("Gunicorn==21.2 # server\n")
+    assert project.resolve() == ""
+    assert "warning" not in project.said and "development tools: gunicorn\n" in project.said
 
 
 def test_each_chain_is_a_shortest_path_of_requirements() -> None:
