@@ -94,13 +94,15 @@ async fn commit(
     if let Some(secret) = validated.secret {
         target.apply(&secret, false).await?;
     }
-    let stage = match plan.workload {
-        Workload::Job => Stage::Complete,
-        // The check needs the Service to lead to the new pod's port.
-        _ if plan.workload.has_rollout_check(settings) => Stage::Started,
-        _ => Stage::Starting,
-    };
-    exposure.advance(target, stage).await?;
+    if let Some(writer) = &exposure.writer {
+        let stage = match plan.workload {
+            Workload::Job => Stage::Complete,
+            // The check needs the Service to lead to the new pod's port.
+            _ if plan.workload.has_rollout_check(settings) => Stage::Started,
+            _ => Stage::Starting,
+        };
+        writer.advance(target, stage).await?;
+    }
     for kind in &existing.obsolete {
         target.delete(kind, &plan.name).await?;
     }

@@ -1,15 +1,16 @@
-//! The Broker, Triggers and PingSources that `[events]` of `euston.toml` declares. The pod template lists the latter two, and a
-//! controller writes them as the rollout proceeds.
+//! The subscriptions and schedules during a deployment. The pod template lists them, and a controller writes them as the rollout proceeds.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use euston_api::release::{DECLARED, Declaration, EVENTS, Kind, annotate};
+use euston_api::release::{Declaration, Kind};
 use euston_builder::project::{NAME_LABEL, selector};
 use euston_knative::eventing::{self, DRAINING, HELD, Spec};
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use super::compat;
+use super::declarations::{self, listed, manifests, of_release};
 use super::event_warnings::{self, has};
 use super::json::{items, text};
 use super::plan::Plan;
@@ -20,79 +21,8 @@ use super::workload::Workload;
 const READY_WAIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);
 
-pub(super) fn declarations(plan: &Plan, settings: &Settings) -> Vec<Declaration> {
-    let Some(events) = &plan.events else {
-        return Vec::new();
-    };
-    let declare = |kind: Kind, name: &str, path: &Option<String>, mut spec: Value| {
-        let annotations = match kind {
-            Kind::Trigger => &settings.subscription_annotations,
-            Kind::PingSource => &settings.schedule_annotations,
-        };
-        remove_nulls(&mut spec);
-        Declaration {
-            kind,
-            name: format!("{}-{name}", plan.name),
-            path: path.clone(),
-            annotations: annotations.get(name).cloned().unwrap_or_default(),
-            spec,
-        }
-    };
-    let subscriptions = events.subscriptions.iter().map(|one| {
-        let has_filter = one.type_.is_some() || one.source.is_some();
-        let filter =
-            has_filter.then(|| json!({"attributes": {"type": one.type_, "source": one.source}}));
-        let spec = json!({"broker": events.broker, "filter": filter});
-        declare(Kind::Trigger, &one.name, &one.path, spec)
-    });
-    let schedules = events.schedules.iter().map(|one| {
-        let content_type = one.data.as_ref().map(|data| match serde_json::from_str::<Value>(data) {
-            Ok(_) => "application/json",
-            Err(_) => "text/plain",
-        });
-        let spec = json!({"schedule": one.schedule, "timezone": one.timezone, "contentType": content_type, "data": one.data});
-        declare(Kind::PingSource, &one.name, &one.path, spec)
-    });
-    subscriptions.chain(schedules).collect()
-}
-
-/// The Broker is first. It has no label, because applications share it.
-pub(super) fn manifests(plan: &Plan, settings: &Settings) -> Vec<Value> {
-    let Some(events) = &plan.events else {
-        return Vec::new();
-    };
-    let mut objects = vec![
-        json!({"apiVersion": "eventing.knative.dev/v1", "kind": "Broker", "metadata": {"name": events.broker}}),
-    ];
-    for declared in declarations(plan, settings) {
-        let mut object = Value::Null;
-        declared.write(&plan.name, &mut object);
-        // Without the record, the controller leaves it alone until its release arrives.
-        object["metadata"]["annotations"] =
-            json!(Some(&declared.annotations).filter(|all| !all.is_empty()));
-        objects.push(object);
-    }
-    for object in &mut objects {
-        object["metadata"]["namespace"] = json!(settings.namespace);
-        remove_nulls(object);
-    }
-    objects
-}
-
-fn remove_nulls(value: &mut Value) {
-    if let Some(fields) = value.as_object_mut() {
-        fields.retain(|_, value| !value.is_null());
-        fields.values_mut().for_each(remove_nulls);
-    }
-}
-
 fn name(object: &Value) -> &str {
     text(&object["metadata"]["name"])
-}
-
-/// The annotation of a Deployment's or ReplicaSet's template.
-fn listed(workload: &Value) -> Option<&str> {
-    workload["spec"]["template"]["metadata"]["annotations"][EVENTS].as_str()
 }
 
 async fn own_objects(target: &Target, application: &str) -> anyhow::Result<Vec<(Kind, Value)>> {
@@ -174,7 +104,7 @@ impl Changes {
             }
         }
         let (wanted, live) = (
-            declarations(plan, settings),
+            declarations::of(plan, settings),
             own_objects(target, &plan.name).await?,
         );
         let has_events = plan.events.is_some() || !live.is_empty() || listed(previous).is_some();
@@ -214,7 +144,7 @@ impl Changes {
         Ok(())
     }
 
-    /// Creates the Broker. Earlier releases that list no subscriptions get the present ones, for a rollback.
+    /// Creates the Broker. A Job has no controller that would drain the subscriptions.
     pub(super) async fn begin(
         &self,
         target: &Target,
@@ -222,27 +152,15 @@ impl Changes {
         previous: &Value,
     ) -> anyhow::Result<()> {
         self.create_broker(target).await?;
-        if !previous.is_null() && listed(previous).is_none() {
-            let active = self
-                .live
-                .iter()
-                .filter(|(_, one)| !has(one, DRAINING) && !has(one, HELD));
-            let present = json!(Vec::from_iter(
-                active.map(|(kind, one)| Declaration::of(*kind, one))
-            ));
-            for set in target.list("ReplicaSet", &selector(&plan.name)).await? {
-                if of_release(&set).is_none() {
-                    set_annotation(target, "ReplicaSet", &set, EVENTS, &present.to_string())
-                        .await?;
-                }
-            }
-        }
+        compat::events::list_in_releases(target, &plan.name, previous, &self.live).await?;
         for (kind, object) in &self.live {
-            if plan.workload == Workload::Job {
-                set_annotation(target, kind.name(), object, DRAINING, "true").await?;
-            } else if Declaration::recorded(object).is_none() {
-                let declared = json!(Declaration::of(*kind, object)).to_string();
-                set_annotation(target, kind.name(), object, DECLARED, &declared).await?;
+            match plan.workload {
+                Workload::Job => {
+                    target
+                        .annotate(kind.name(), name(object), DRAINING, Some("true"))
+                        .await?
+                }
+                _ => compat::events::record(target, *kind, object).await?,
             }
         }
         Ok(())
@@ -272,22 +190,6 @@ impl Changes {
         warnings.extend(remaining);
         Ok(removed)
     }
-}
-
-async fn set_annotation(
-    target: &Target,
-    kind: &str,
-    object: &Value,
-    key: &str,
-    value: &str,
-) -> anyhow::Result<()> {
-    let mut patch = json!({"kind": kind, "metadata": {"name": name(object)}});
-    annotate(&mut patch, key, Some(value));
-    target.merge(&patch, false).await.map(drop)
-}
-
-fn of_release(set: &Value) -> Option<Vec<Declaration>> {
-    Declaration::parse_all(listed(set).or(set["metadata"]["annotations"][EVENTS].as_str())?).ok()
 }
 
 /// Waits for the subscriptions of the ReplicaSet that a rollback has returned to, and returns warnings.
@@ -381,6 +283,8 @@ fn why_not_ready(object: &Value) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

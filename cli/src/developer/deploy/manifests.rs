@@ -29,7 +29,7 @@ use super::plan::Plan;
 use super::settings::Settings;
 use super::variables::Setting;
 use super::workload::Workload;
-use super::{buckets, events, gateway, limits, pod};
+use super::{buckets, declarations, gateway, limits, pod};
 
 const REQUEST_TIMEOUT: &str = "euston.dev/request-timeout-seconds";
 const CONSUMER_GROUP: &str = "euston.dev/consumer-group";
@@ -75,7 +75,7 @@ pub(super) fn plain(plan: &Plan, settings: &Settings) -> anyhow::Result<Vec<Valu
         events: plan
             .events
             .as_ref()
-            .map(|_| events::declarations(plan, settings)),
+            .map(|_| declarations::of(plan, settings)),
         draining_paths: BTreeSet::new(),
         data: plan.data.annotations.clone(),
         scope: settings
@@ -87,7 +87,7 @@ pub(super) fn plain(plan: &Plan, settings: &Settings) -> anyhow::Result<Vec<Valu
         service, ingress, ..
     } = none.with(&release.exposure, true, None);
     let derived = [service, ingress].into_iter().filter(|one| !one.is_null());
-    let mut objects = events::manifests(plan, settings);
+    let mut objects = declarations::manifests(plan, settings);
     objects.extend(release.secret().map(|secret| json!(secret)));
     objects.extend(derived.map(|one| release.in_namespace(one)));
     objects.push(json!(release.workload()?));

@@ -42,7 +42,7 @@ pub(super) struct Inputs {
 }
 
 #[derive(Clone)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     pub(super) name: String,
     pub(super) repository: String,
     pub(super) image: String,

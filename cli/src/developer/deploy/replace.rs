@@ -10,12 +10,13 @@ use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
 use super::artifact::Artifact;
+use super::compat::versions;
 use super::json::{items, text};
 use super::settings::Settings;
 use super::target::Target;
 use super::wait::Rollout;
 use super::workload::Workload;
-use super::{apply, validate, versions};
+use super::{apply, validate};
 
 /// Waits for the rollout, and returns warnings. `previous` is the Deployment, which `euston deploy` created.
 pub(super) async fn run(

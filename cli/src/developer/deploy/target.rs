@@ -251,6 +251,18 @@ impl Target {
         self.patch(patch, params, Patch::Merge(patch)).await
     }
 
+    /// Sets or removes an annotation.
+    pub(crate) async fn annotate(
+        &self,
+        kind: &str,
+        name: &str,
+        key: &str,
+        value: Option<&str>,
+    ) -> anyhow::Result<()> {
+        let patch = json!({"kind": kind, "metadata": {"name": name, "annotations": {key: value}}});
+        self.merge(&patch, false).await.map(drop)
+    }
+
     /// Creates the object, or else merges the patch that `change` makes for exactly the existing version.
     pub(crate) async fn apply_or_merge(
         &self,

@@ -12,6 +12,7 @@ use euston_release::{Https, NodePort, RELEASE, REQUEST, Request, tls_secret};
 use euston_spin::BucketScope;
 use serde_json::{Value, json};
 
+use super::compat::{self, versions};
 use super::json::{number, text};
 use super::manifests::Release;
 use super::plan::Plan;
@@ -19,7 +20,9 @@ use super::settings::Settings;
 use super::target::Target;
 use super::variables::Setting;
 use super::workload::Workload;
-use super::{buckets, domains, events, exposure, gateway, reset, url, versions, workers};
+use super::{
+    buckets, declarations, derived, domains, events, exposure, gateway, reset, url, workers,
+};
 use crate::developer::db::client::why_disabled;
 
 /// What a deployment is about to write.
@@ -92,7 +95,7 @@ pub(super) async fn run(
     let existing = Existing::read(target, plan).await?;
     check_references(target, settings, plan).await?;
     let current = current_replicas(&existing.deployment).filter(|_| plan.workload.kind() != "Job");
-    let objects = exposure::read(target, name).await?;
+    let objects = derived::read(target, name).await?;
     let events =
         events::Changes::prepare(target, plan, settings, &existing.deployment, warnings).await?;
     let is_protected =
@@ -126,9 +129,7 @@ pub(super) async fn run(
         settings,
         exposure: gateway::exposure(settings, plan, https, &objects)?,
         draining_paths,
-        events: events
-            .as_ref()
-            .map(|_| events::declarations(plan, settings)),
+        events: events.as_ref().map(|_| declarations::of(plan, settings)),
         replicas: settings.scaling.replicas.or(current).unwrap_or(1).max(1),
         data: data_annotations(target, plan, existing.workload(), warnings).await?,
         scope: bucket_scope(target, settings, plan, existing.workload(), warnings).await?,
@@ -149,13 +150,14 @@ pub(super) async fn run(
         (&workload, &request),
     )
     .await?;
-    if !exposure.is_derived
+    let dry_run = async |trial| write(target, settings, &trial, true).await;
+    if exposure.writer.is_some()
         || exposure.is_empty()
-            && is_only_declared(target, settings, &workload, &existing.deployment).await?
+            && compat::exposure::is_only_declared(&workload, &existing.deployment, dry_run).await?
     {
         annotate(&mut workload["spec"]["template"], RELEASE, None);
     }
-    if exposure.is_derived {
+    if exposure.writer.is_none() {
         annotate(&mut workload, REQUEST, Some(&json!(request).to_string()));
     }
     let mut trial = workload.clone();
@@ -200,22 +202,6 @@ async fn request(
             _ => None,
         },
     })
-}
-
-/// Whether only the annotation would replace the pods of a Deployment that 0.3.0 created.
-async fn is_only_declared(
-    target: &Target,
-    settings: &Settings,
-    workload: &Value,
-    live: &Value,
-) -> anyhow::Result<bool> {
-    let template = &live["spec"]["template"];
-    if live.is_null() || template["metadata"]["annotations"][RELEASE].is_string() {
-        return Ok(false);
-    }
-    let mut without = workload.clone();
-    annotate(&mut without["spec"]["template"], RELEASE, None);
-    Ok(write(target, settings, &without, true).await?["spec"]["template"] == *template)
 }
 
 /// Creates or updates the workload, and returns the result.

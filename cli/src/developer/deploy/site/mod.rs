@@ -1,11 +1,9 @@
 //! Relates a static site to the release that it replaces.
 //!
-//! `origin` keeps one project's folder from replacing another's, `audience` decides whether earlier assets may stay, and
-//! `upgrade` checks that the nodes know its rules.
+//! `origin` keeps one project's folder from replacing another's, and `audience` decides whether earlier assets may stay.
 
 mod audience;
 mod origin;
-mod upgrade;
 
 use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
@@ -16,6 +14,7 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
 use self::audience::{Audience, Routing};
+use super::compat;
 use super::json::{items, text};
 use super::plan::Plan;
 use super::settings::Settings;
@@ -52,7 +51,11 @@ pub(super) async fn prepare(
         .await
         .map_err(timed_out)??;
     if let Some(rules) = source.site_rules {
-        let check = Box::pin(upgrade::check(target, rules, &deployment));
+        let has_other_routes = async {
+            Ok(!deployment.is_null()
+                && Routing::read(target, &deployment).await?.audience(None) == Audience::Unknown)
+        };
+        let check = Box::pin(compat::site::check(target, rules, has_other_routes));
         warnings.extend(timeout_at(deadline, check).await.map_err(timed_out)??);
     }
     let digest = package.digest().to_string();

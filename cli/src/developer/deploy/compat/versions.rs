@@ -2,14 +2,14 @@
 
 use anyhow::bail;
 
-use super::json::text;
-use super::plan::Plan;
-use super::target::Target;
 use crate::common::version::earlier;
+use crate::developer::deploy::json::text;
+use crate::developer::deploy::plan::Plan;
+use crate::developer::deploy::target::Target;
 
 /// # Errors
 /// If the plan needs something that such a member lacks.
-pub(super) async fn check(target: &Target, plan: &Plan) -> anyhow::Result<()> {
+pub(crate) async fn check(target: &Target, plan: &Plan) -> anyhow::Result<()> {
     if plan.workload.protocol().is_some() {
         require(
             target,
@@ -48,7 +48,7 @@ async fn require(target: &Target, lack: &str, alternative: &str) -> anyhow::Resu
 }
 
 /// The version of one such member. Without the right to list nodes, only that of the server is known.
-pub(super) async fn outdated(target: &Target) -> anyhow::Result<Option<String>> {
+pub(crate) async fn outdated(target: &Target) -> anyhow::Result<Option<String>> {
     let nodes = target.list_optional("Node").await?;
     let server = target.client.apiserver_version().await?.git_version;
     let versions = nodes
