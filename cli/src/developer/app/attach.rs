@@ -18,7 +18,7 @@ use tokio_tungstenite::tungstenite::{self, Message};
 
 use crate::common::streaming;
 use crate::developer::deploy::Target;
-use crate::developer::deploy::json::text;
+use crate::developer::deploy::cluster::json::text;
 
 /// The first byte of a message.
 const STDIN: u8 = 0;

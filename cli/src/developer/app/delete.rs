@@ -18,8 +18,8 @@ use super::session::{Session, bounded};
 use super::{lookup, workers};
 use crate::common::output::{self, Format};
 use crate::developer::deploy::Target;
-use crate::developer::deploy::event_warnings::contents;
-use crate::developer::deploy::json::{items, text};
+use crate::developer::deploy::cluster::json::{items, text};
+use crate::developer::deploy::plan::event_warnings::contents;
 
 /// The kinds that are deleted or reported with an application, in the order of deletion.
 const RELATED: [&str; 8] = [

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::model::{App, SPIN_APP, is_controlled_by};
-use crate::developer::deploy::json::{condition, items, number, text};
-use crate::developer::deploy::progress::{self, Progress};
+use crate::developer::deploy::cluster::json::{condition, items, number, text};
+use crate::developer::deploy::wait::progress::{self, Progress};
 
 /// An application whose pods are ready is failing if at least this share of its requests gets a 5xx response.
 const FAILING_SHARE: f64 = 0.5;

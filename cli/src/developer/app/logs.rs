@@ -17,7 +17,7 @@ use super::session::{Session, bounded};
 use super::{lookup, workers};
 use crate::common::output::{self, Format};
 use crate::developer::deploy::Target;
-use crate::developer::deploy::json::text;
+use crate::developer::deploy::cluster::json::text;
 
 const POLL: Duration = Duration::from_millis(500);
 /// The server responds within 20 s.

@@ -8,7 +8,7 @@ use euston_release::commands::{COMMAND, DERIVED_FROM};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::developer::deploy::json::{items, number, text};
+use crate::developer::deploy::cluster::json::{items, number, text};
 
 pub(super) const SPIN_APP: &str = "SpinApp";
 pub(super) const KINDS: [&str; 5] = [SPIN_APP, "Deployment", "Job", "StatefulSet", "DaemonSet"];

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::model::{App, annotation, id, name};
 use crate::common::output;
 use crate::developer::deploy::Target;
-use crate::developer::deploy::json::{number, text};
+use crate::developer::deploy::cluster::json::{number, text};
 
 const ERROR_CHARS_MAX: usize = 80;
 /// The controller sets it while another object of the same subscription goes first.

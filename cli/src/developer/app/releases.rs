@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::model::{App, SPIN_APP, annotation, is_controlled_by};
 use crate::developer::deploy::RESTARTS;
-use crate::developer::deploy::json::{items, number, text};
-use crate::developer::deploy::progress::release_status;
+use crate::developer::deploy::cluster::json::{items, number, text};
+use crate::developer::deploy::wait::progress::release_status;
 
 const VARIABLE_PREFIX: &str = "SPIN_VARIABLE_";
 

@@ -19,8 +19,9 @@ use super::session::{Session, bounded};
 use super::wait::{self, Outcome};
 use super::{health, lookup, status, workers};
 use crate::common::output::{self, Format};
-use crate::developer::deploy::progress::release_status;
-use crate::developer::deploy::{Target, events};
+use crate::developer::deploy::Target;
+use crate::developer::deploy::objects::events;
+use crate::developer::deploy::wait::progress::release_status;
 
 /// How often a Deployment is read until its controller has recorded the current template as a revision.
 const POLL: Duration = Duration::from_millis(50);

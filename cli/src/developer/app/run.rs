@@ -20,9 +20,9 @@ use crate::common::logging::ExitWith;
 use crate::common::output::Format;
 use crate::common::signals::Signals;
 use crate::developer::deploy::Target;
-use crate::developer::deploy::command_job::{self, CommandJob, Exit, RUN};
+use crate::developer::deploy::cluster::json::{number, text};
+use crate::developer::deploy::commit::command_job::{self, CommandJob, Exit, RUN};
 use crate::developer::deploy::compat::versions;
-use crate::developer::deploy::json::{number, text};
 
 /// The Job's deadline stays this far ahead while this process lives. It ends a pod that never had the connection.
 const LEASE: Duration = Duration::from_secs(120);

@@ -16,8 +16,9 @@ use super::releases::{images, releases};
 use super::session::Session;
 use super::{logs, lookup, queues, workers};
 use crate::common::output::{self, Format};
-use crate::developer::deploy::json::{items, text};
-use crate::developer::deploy::{Target, url};
+use crate::developer::deploy::Target;
+use crate::developer::deploy::cluster::json::{items, text};
+use crate::developer::deploy::objects::url;
 use crate::operator::status;
 
 /// The text shows fewer traps than `-o json`.

@@ -9,7 +9,7 @@ use euston_health::report::PROBE_FAILING;
 use super::model::{App, SPIN_APP};
 use super::{health, lookup, status};
 use crate::developer::deploy::Target;
-use crate::developer::deploy::progress::Progress;
+use crate::developer::deploy::wait::progress::Progress;
 use crate::operator::status::problems;
 
 /// How long a rollout may be blocked before that is an error.

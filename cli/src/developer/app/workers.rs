@@ -10,7 +10,8 @@ use serde_json::Value;
 use super::model::{App, assemble};
 use super::{health, lookup};
 use crate::common::output;
-use crate::developer::deploy::{Target, workers};
+use crate::developer::deploy::Target;
+use crate::developer::deploy::objects::workers;
 
 /// Their Deployments, by name.
 pub(super) async fn of(target: &Target, app: &App) -> anyhow::Result<Vec<App>> {

@@ -1,66 +1,39 @@
 //! `euston deploy`: from a project or a built guest to a URL. See docs/guides/deploy.md.
 //!
-//! - `settings` resolves the flags and `euston.toml`, `build` runs the build, and `artifact` reads its result.
-//! - `workload`, `plan` and `manifests` decide what to run, and `reset` how an existing workload changes. `events` has its Triggers and PingSources,
-//!   and `gateway` its domains and protections. `exposure` validates the Service and the Ingress that follow from those.
-//! - `rollout` runs `apply` (`validate`, `migrate`, `release_command` and the writes) and `wait`, verifies the addresses with
-//!   `url` and `domains`, and waits for the `workers`.
+//! The steps, each of which uses only earlier ones:
+//!
+//! 1. `settings` resolves the flags and `euston.toml`.
+//! 2. `plan` decides what to run and builds the objects, without I/O. `load` runs the build, and gives `plan` its result.
+//! 3. `site` and `validate` complete the release from the cluster's state, and have the server check it and its `objects`.
+//! 4. `commit` writes it.
+//!
+//! `rollout` runs the last two steps, and then uses `wait` and `objects` until the URL works. `compat` has everything for older clusters.
 
-mod apply;
-mod artifact;
-mod buckets;
-mod build;
-mod changes;
-pub(crate) mod command_job;
+pub(crate) mod cluster;
+pub(crate) mod commit;
 pub(crate) mod compat;
-mod crash;
-mod data;
-mod declarations;
-mod derived;
-mod domains;
-pub(crate) mod event_warnings;
-pub(crate) mod events;
-mod exposure;
-mod first_scope;
-mod flags;
-mod gateway;
-pub(crate) mod json;
-mod limits;
-mod listener;
-mod logs;
-mod manifests;
-mod migrate;
-mod plan;
-mod pod;
-mod probe;
-mod process_mode;
-pub(crate) mod progress;
-mod release_command;
-mod removals;
-mod replace;
-mod reset;
+mod load;
+pub(crate) mod objects;
+pub(crate) mod plan;
 mod rollout;
 mod settings;
 mod site;
-mod target;
 pub(crate) mod upload;
-pub(crate) mod url;
 mod validate;
-mod variables;
-mod wait;
+pub(crate) mod wait;
 mod watch;
-pub(crate) mod workers;
-mod workload;
 
 use anyhow::{bail, ensure};
 use serde_json::{Value, json};
 
-use self::artifact::Artifact;
-use self::data::Migrations;
-pub(crate) use self::flags::DeployArgs;
-pub(crate) use self::reset::RESTARTS;
+pub(crate) use self::cluster::Target;
+use self::load::artifact::Artifact;
+use self::load::build;
+use self::plan::data::Migrations;
+pub(crate) use self::plan::reset::RESTARTS;
+use self::plan::{buckets, manifests};
 use self::settings::Settings;
-pub(crate) use self::target::Target;
+pub(crate) use self::settings::flags::DeployArgs;
 use crate::common::cluster::Connection;
 use crate::common::destination::{self, Access, FirstEdition};
 use crate::common::global::Global;

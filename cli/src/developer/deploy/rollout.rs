@@ -7,20 +7,27 @@ use indicatif::ProgressBar;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::data::Migrations;
-use super::json::{number, text};
-use super::plan::Plan;
-use super::settings::Settings;
-use super::target::Target;
-use super::wait::Rollout;
-use super::workload::Workload;
-use super::{apply, domains, gateway, progress, removals, site, url, workers};
 use crate::common::output::{self, Format};
+use crate::developer::deploy::cluster::Target;
+use crate::developer::deploy::cluster::json::{number, text};
+use crate::developer::deploy::commit::apply;
+use crate::developer::deploy::objects::domains;
+use crate::developer::deploy::objects::url;
+use crate::developer::deploy::objects::workers;
+use crate::developer::deploy::plan::Plan;
+use crate::developer::deploy::plan::data::Migrations;
+use crate::developer::deploy::plan::gateway;
+use crate::developer::deploy::plan::removals;
+use crate::developer::deploy::plan::workload::Workload;
+use crate::developer::deploy::settings::Settings;
+use crate::developer::deploy::site;
+use crate::developer::deploy::wait::Rollout;
+use crate::developer::deploy::wait::progress;
 use crate::developer::image::Source;
 
 /// The result, and the output of `-o json`.
 #[derive(Serialize)]
-pub(super) struct Deployed {
+pub(crate) struct Deployed {
     kind: &'static str,
     name: String,
     namespace: String,
@@ -39,14 +46,14 @@ pub(super) struct Deployed {
     /// Whether it is a Job that can open sockets.
     #[serde(skip)]
     may_be_server: bool,
-    pub(super) warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     /// Those of the warnings that were printed before the SQL ran.
     #[serde(skip)]
     printed: Vec<String>,
 }
 
 impl Deployed {
-    pub(super) fn print(&self, target: &Target, format: Format) -> anyhow::Result<()> {
+    pub(crate) fn print(&self, target: &Target, format: Format) -> anyhow::Result<()> {
         let unseen = self
             .warnings
             .iter()
@@ -87,7 +94,7 @@ impl Deployed {
 }
 
 /// `migrated` has the scripts that ran before, which are skipped. Those that succeed are added.
-pub(super) async fn run(
+pub(crate) async fn run(
     target: &Target,
     settings: &Settings,
     source: &Source,

@@ -5,19 +5,20 @@ use euston_builder::project::NAME_LABEL;
 use euston_dashboard::Upload;
 use serde_json::{Value, json};
 
-use super::artifact::Artifact;
-use super::data::Migrations;
-use super::flags::DeployArgs;
-use super::settings::Settings;
-use super::target::Target;
-use super::{replace, rollout};
 use crate::common::cluster::Connection;
 use crate::common::output;
+use crate::developer::deploy::cluster::Target;
+use crate::developer::deploy::commit::replace;
+use crate::developer::deploy::load::artifact::Artifact;
+use crate::developer::deploy::plan::data::Migrations;
+use crate::developer::deploy::rollout;
+use crate::developer::deploy::settings::Settings;
+use crate::developer::deploy::settings::flags::DeployArgs;
 
 /// Returns at least `kind`, `namespace`, `name` and `warnings`. An existing Deployment keeps its settings.
 ///
 /// # Errors
-/// If a flag is invalid, or as [`super::run`].
+/// If a flag is invalid, or as [`crate::developer::deploy::run`].
 pub(crate) async fn run(
     client: kube::Client,
     server: String,

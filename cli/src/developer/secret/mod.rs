@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::common::global::Global;
 use crate::common::output::{self, Format};
 use crate::developer::app::{self, App, Scope, Session, age, bounded, references};
-use crate::developer::deploy::json::text;
+use crate::developer::deploy::cluster::json::text;
 
 #[derive(Args, Debug)]
 pub(crate) struct SecretArgs {

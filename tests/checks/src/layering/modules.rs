@@ -94,6 +94,23 @@ fn the_command_line_imports_only_lower_layers() {
             &["spin_project"],
         ],
     );
+    check_sources(
+        "cli/src/developer/deploy",
+        &[
+            &["upload", "watch"],
+            &["rollout"],
+            &["commit"],
+            &["site", "validate"],
+            &["objects"],
+            &["compat", "load", "wait"],
+            &["plan"],
+            &["cluster", "settings"],
+        ],
+        |code| {
+            code.replace("crate::", "outer::")
+                .replace("outer::developer::deploy::", "crate::")
+        },
+    );
     check_part(
         "cli/src",
         "operator",

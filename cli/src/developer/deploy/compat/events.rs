@@ -5,10 +5,10 @@ use euston_builder::project::selector;
 use euston_knative::eventing::{DRAINING, HELD};
 use serde_json::{Value, json};
 
-use crate::developer::deploy::declarations::{listed, of_release};
-use crate::developer::deploy::event_warnings::has;
-use crate::developer::deploy::json::text;
-use crate::developer::deploy::target::Target;
+use crate::developer::deploy::cluster::Target;
+use crate::developer::deploy::cluster::json::text;
+use crate::developer::deploy::plan::declarations::{listed, of_release};
+use crate::developer::deploy::plan::event_warnings::has;
 
 /// Earlier releases that list none get the `live` ones, for a rollback. `previous` is the Deployment, or null.
 pub(crate) async fn list_in_releases(

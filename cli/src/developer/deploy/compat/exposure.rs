@@ -9,9 +9,9 @@ use euston_client::errors;
 use euston_release::{RELEASE, Stage, Status};
 use serde_json::Value;
 
-use crate::developer::deploy::derived;
-use crate::developer::deploy::json::text;
-use crate::developer::deploy::target::Target;
+use crate::developer::deploy::cluster::Target;
+use crate::developer::deploy::cluster::derived;
+use crate::developer::deploy::cluster::json::text;
 
 const POLL: Duration = Duration::from_millis(100);
 

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 
 use super::versions;
-use crate::developer::deploy::target::Target;
+use crate::developer::deploy::cluster::Target;
 use crate::developer::image::RuleKinds;
 
 /// Returns a warning. `has_other_routes` finds out whether routes outside the project protect parts of the site.

@@ -3,9 +3,9 @@
 use anyhow::bail;
 
 use crate::common::version::earlier;
-use crate::developer::deploy::json::text;
+use crate::developer::deploy::cluster::Target;
+use crate::developer::deploy::cluster::json::text;
 use crate::developer::deploy::plan::Plan;
-use crate::developer::deploy::target::Target;
 
 /// # Errors
 /// If the plan needs something that such a member lacks.

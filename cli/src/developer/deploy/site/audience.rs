@@ -8,8 +8,8 @@ use euston_client::errors;
 use euston_gateway::annotations::{AUTH_URL, BASIC_AUTH_SECRET, FROM_PROJECT, NGINX, restricts};
 use serde_json::Value;
 
-use crate::developer::deploy::json::{items, number, text};
-use crate::developer::deploy::target::Target;
+use crate::developer::deploy::cluster::Target;
+use crate::developer::deploy::cluster::json::{items, number, text};
 
 /// Annotations that refuse clients.
 type Restrictions = BTreeMap<String, String>;

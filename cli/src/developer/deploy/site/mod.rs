@@ -14,19 +14,19 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
 use self::audience::{Audience, Routing};
-use super::compat;
-use super::json::{items, text};
-use super::plan::Plan;
-use super::settings::Settings;
-use super::target::Target;
 use crate::common::output;
+use crate::developer::deploy::cluster::Target;
+use crate::developer::deploy::cluster::json::{items, text};
+use crate::developer::deploy::compat;
+use crate::developer::deploy::plan::Plan;
+use crate::developer::deploy::settings::Settings;
 use crate::developer::image::{Previous, Source};
 
 /// What to deploy instead of `source` and `plan`, which differs only in the image; `None` without a site. Writes nothing.
 ///
 /// # Errors
 /// If the site would replace that of another project, an earlier node would not protect it, or the Deployment cannot be read.
-pub(super) async fn prepare(
+pub(crate) async fn prepare(
     target: &Target,
     settings: &Settings,
     (source, plan): (&Source, &Plan),
