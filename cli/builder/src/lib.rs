@@ -5,6 +5,7 @@
 
 pub mod adapter;
 pub mod cache;
+mod credentials;
 mod docker;
 pub mod files;
 mod go;
@@ -12,6 +13,7 @@ mod handler;
 pub mod init;
 pub mod language;
 pub mod languages;
+mod launch;
 pub mod project;
 mod python;
 pub mod run;
@@ -26,4 +28,4 @@ mod tree;
 mod typescript;
 
 #[cfg(any(test, feature = "fuzzing"))]
-pub use python::fuzz;
+pub use init::fuzz;

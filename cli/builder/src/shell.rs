@@ -1,114 +1,408 @@
-//! Lists the simple commands of a shell script, without running or expanding it.
+//! Lists the simple commands of a shell script, without running it.
+//!
+//! Follows <https://pubs.opengroup.org/onlinepubs/9799919799/utilities/V3_chap02.html>.
 
+use std::iter::Peekable;
 use std::mem::take;
+
+/// Precedes the name of a variable in a word, in place of a dollar sign that is not quoted.
+const EXPANDS: char = '\0';
+/// Bounds values that are built from each other.
+const WORD_BYTES_MAX: usize = 4096;
+/// Commands whose result only chooses between others.
+const TESTS: &[&str] = &["[", "[[", "test", "command", "which"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Command {
+    /// Counted from 0.
+    pub(crate) line: usize,
+    /// Without quotes. Read them with [`expand`] or [`written`].
     pub(crate) words: Vec<String>,
-    /// Whether it depends on more than its words: a condition, a variable, a pipe or a redirection.
+    /// Whether it has a pipe, a pattern, or a redirection to a file.
     pub(crate) needs_shell: bool,
+    pub(crate) writes_file: bool,
+    pub(crate) is_conditional: bool,
+    /// Whether its result is the condition of an `if`, or its input comes from a pipe.
+    pub(crate) is_auxiliary: bool,
+    pub(crate) is_background: bool,
 }
 
-/// Loops count as running once, because start scripts use them to retry.
+/// Loops count as running once, because start scripts use them to retry. A function counts as conditional where it is defined.
 pub(crate) fn commands(script: &str) -> Vec<Command> {
+    let script = script.replace("\r\n", "\n").replace(EXPANDS, "");
+    let (mut commands, functions) = Splitter::split(&script);
     let mut depth = 0_usize;
-    let mut commands = split(&script.replace("\r\n", "\n"));
     for command in &mut commands {
         let mut keywords = 0;
         for word in &command.words {
             match word.as_str() {
-                "if" | "case" | "{" => depth += 1,
+                "if" | "{" => depth += 1,
                 "fi" | "esac" | "}" => depth = depth.saturating_sub(1),
+                "case" | "for" | "function" => {
+                    depth += usize::from(word == "case" || command.words.contains(&"{".into()));
+                    keywords = command.words.len();
+                    break;
+                }
                 "then" | "else" | "elif" | "while" | "until" | "do" | "done" | "!" => {}
                 _ => break,
             }
+            command.is_auxiliary |= matches!(word.as_str(), "if" | "elif");
             keywords += 1;
         }
         command.words.drain(..keywords);
-        // The start of a function.
-        depth += usize::from(command.words.last().is_some_and(|word| word == "{"));
-        command.needs_shell |= depth > 0;
+        command.is_conditional |= depth > 0;
     }
-    commands.retain(|command| !command.words.is_empty());
+    commands.retain(|one| {
+        one.words
+            .first()
+            .is_some_and(|name| !functions.contains(name))
+    });
     commands
 }
 
-fn split(script: &str) -> Vec<Command> {
-    let (mut commands, mut command) = (Vec::new(), Command::default());
-    let (mut word, mut quote) = (None::<String>, None);
-    let (mut delimiters, mut is_after_test) = (Vec::new(), false);
-    // A final backslash consumes the first line break.
-    let mut rest = script.chars().chain(['\n'; 2]).peekable();
-    while let Some(c) = rest.next() {
-        match (quote, c) {
-            (Some(open), _) if c == open => quote = None,
-            (Some('\''), _) => word.get_or_insert_default().push(c),
-            (_, '\\') => match rest.next_if(|next| quote.is_none() || "$`\"\\\n".contains(*next)) {
-                Some('\n') => {}
-                next => word.get_or_insert_default().push(next.unwrap_or(c)),
-            },
-            (None, '"' | '\'') => {
-                quote = Some(c);
-                word.get_or_insert_default();
+/// A word as its script has it, but without quotes.
+pub(crate) fn written(word: &str) -> String {
+    word.replace(EXPANDS, "$")
+}
+
+/// Replaces `$NAME`, `${NAME}` and `${NAME:-DEFAULT}`. `None` if it has another expansion, or a variable without a known value.
+///
+/// `variable` returns `None` for a name that is not set, and `Some(None)` for a value that is not known.
+pub(crate) fn expand(
+    word: &str,
+    variable: impl Fn(&str) -> Option<Option<String>>,
+) -> Option<String> {
+    let mut parts = word.split(EXPANDS);
+    let mut value = parts.next()?.to_owned();
+    let name_end = |text: &str| {
+        let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        end.unwrap_or(text.len())
+    };
+    for part in parts {
+        let (reference, rest) = match part.strip_prefix('{') {
+            Some(inner) => inner.split_once('}')?,
+            None => part.split_at(name_end(part)),
+        };
+        let (name, operator) = reference.split_at(name_end(reference));
+        let default = [":-", ":=", "-", "="]
+            .iter()
+            .find_map(|one| operator.strip_prefix(one));
+        if name.is_empty() || default.is_none() && !operator.is_empty() {
+            return None;
+        }
+        value += &match (variable(name), default) {
+            (Some(Some(own)), Some(default)) if own.is_empty() && operator.starts_with(':') => {
+                default.to_owned()
             }
-            (None, '#') if word.is_none() => while rest.next_if(|next| *next != '\n').is_some() {},
-            (None, ' ' | '\t') => command.words.extend(word.take()),
-            // As in `2>&1`.
-            (None, '&')
-                if command.needs_shell
-                    && word.as_ref().is_some_and(|word| word.ends_with(['<', '>'])) =>
-            {
-                word.get_or_insert_default().push(c)
+            (None, default) => default?.to_owned(),
+            (Some(own), _) => own?,
+        };
+        value += rest;
+        if value.len() > WORD_BYTES_MAX {
+            return None;
+        }
+    }
+    Some(value)
+}
+
+type Rest<'a> = Peekable<std::iter::Chain<std::str::Chars<'a>, std::array::IntoIter<char, 2>>>;
+
+#[derive(Default)]
+struct Splitter {
+    commands: Vec<Command>,
+    functions: Vec<String>,
+    command: Command,
+    word: Option<String>,
+    /// The operator of the redirection whose target is the next word.
+    redirection: Option<String>,
+    /// The lines that end the here-documents of this line.
+    delimiters: Vec<String>,
+    subshells: usize,
+    is_after_test: bool,
+    line: usize,
+}
+
+impl Splitter {
+    /// Also returns the names of the script's functions.
+    fn split(script: &str) -> (Vec<Command>, Vec<String>) {
+        let (mut this, mut quote) = (Self::default(), None);
+        // A final backslash consumes the first line break.
+        let mut rest = script.chars().chain(['\n'; 2]).peekable();
+        while let Some(c) = rest.next() {
+            if this.word.is_none() && this.command.words.is_empty() {
+                this.command.line = this.line;
             }
-            (None, '\n' | ';' | '&' | '|') => {
-                let is_double = rest.next_if_eq(&c).is_some();
-                command.words.extend(word.take());
-                delimiters.extend(here_document(&command));
-                if c == '\n' {
-                    for delimiter in delimiters.drain(..) {
-                        while rest.peek().is_some()
-                            && String::from_iter(rest.by_ref().take_while(|c| *c != '\n')).trim()
-                                != delimiter
-                        {}
+            this.line += usize::from(c == '\n');
+            match (quote, c) {
+                (Some(open), _) if c == open => quote = None,
+                (Some('\''), _) => this.push(c),
+                (_, '\\') => {
+                    match rest.next_if(|next| quote.is_none() || "$`\"\\\n".contains(*next)) {
+                        Some('\n') => this.line += 1,
+                        next => this.push(next.unwrap_or(c)),
                     }
                 }
-                if let Some(first) = command.words.first() {
-                    is_after_test = c == '&'
-                        && (is_after_test || ["[", "[[", "test"].contains(&first.as_str()));
+                (_, '$' | '`') => this.substitution(c, &mut rest),
+                (Some(_), _) => this.push(c),
+                (None, '"' | '\'') => {
+                    quote = Some(c);
+                    this.word.get_or_insert_default();
                 }
-                command.needs_shell |= matches!(c, '&' | '|') && !is_double;
-                if !command.words.is_empty() {
-                    commands.push(take(&mut command));
-                }
-                command.needs_shell |= c == '|' || is_after_test;
+                (None, _) => this.unquoted(c, &mut rest),
             }
-            _ => {
-                command.needs_shell |= "$`".contains(c) || quote.is_none() && "<>*?()".contains(c);
-                word.get_or_insert_default().push(c);
+        }
+        // A quote is still open.
+        if let Some(word) = &mut this.word {
+            word.truncate(word.trim_end().len());
+            this.command.needs_shell = true;
+            this.end_command();
+        }
+        (this.commands, this.functions)
+    }
+
+    fn push(&mut self, c: char) {
+        self.word.get_or_insert_default().push(c);
+    }
+
+    /// A command's output stays in its word, whatever spaces and operators the command has.
+    fn substitution(&mut self, sign: char, rest: &mut Rest) {
+        self.push(EXPANDS);
+        let is_group = sign == '$' && rest.next_if_eq(&'(').is_some();
+        if !is_group && sign == '$' {
+            // These are names here, and no patterns or comments.
+            let special = rest.next_if(|next| "*?#".contains(*next));
+            self.word.get_or_insert_default().extend(special);
+            return;
+        }
+        self.push('(');
+        let mut depth = 1_usize;
+        for c in rest.by_ref() {
+            self.line += usize::from(c == '\n');
+            match (is_group, c) {
+                (true, '(') => depth += 1,
+                (true, ')') | (false, '`') => depth -= 1,
+                _ => {}
+            }
+            self.push(if depth == 0 { ')' } else { c });
+            if depth == 0 {
+                break;
             }
         }
     }
-    // A quote is still open.
-    if let Some(word) = word {
-        command.words.push(word.trim_end().to_owned());
-        command.needs_shell = true;
-        commands.push(command);
+
+    fn unquoted(&mut self, c: char, rest: &mut Rest) {
+        let in_test = self
+            .command
+            .words
+            .iter()
+            .rfind(|word| matches!(word.as_str(), "[[" | "]]"));
+        let in_test =
+            in_test.is_some_and(|word| word == "[[") && self.word.as_deref() != Some("]]");
+        match c {
+            '#' if self.word.is_none() => while rest.next_if(|next| *next != '\n').is_some() {},
+            ' ' | '\t' => self.end_word(),
+            '&' | '|' | '(' | ')' | '<' | '>' if in_test => self.push(c),
+            '&' if rest.peek() == Some(&'>') => self.end_word(),
+            '<' | '>' => {
+                // A number before it is a descriptor.
+                self.word.take_if(|word| word.parse::<u8>().is_ok());
+                self.end_word();
+                let more = std::iter::from_fn(|| rest.next_if(|next| "<>&".contains(*next)));
+                self.redirection = Some(String::from_iter([c].into_iter().chain(more)));
+            }
+            '(' if self.command.words.len() + usize::from(self.word.is_some()) > 0 => {
+                self.parenthesis(rest)
+            }
+            '(' => self.subshells += 1,
+            ')' if self.subshells > 0 => {
+                self.subshells -= 1;
+                self.end_word();
+                self.command.needs_shell = true;
+            }
+            ')' => self.drop_pattern(),
+            '\n' | ';' | '&' | '|' => self.separator(c, rest),
+            _ => {
+                self.command.needs_shell |= "*?".contains(c);
+                self.push(c);
+            }
+        }
     }
-    commands
+
+    /// After a word, it defines a function or an array.
+    fn parenthesis(&mut self, rest: &mut Rest) {
+        self.subshells += 1;
+        let is_first = |word: &String| word != "function";
+        let names = self
+            .command
+            .words
+            .iter()
+            .chain(&self.word)
+            .filter(|word| is_first(word));
+        match (&Vec::from_iter(names)[..], rest.peek()) {
+            ([name], Some(')')) => {
+                self.functions.push((*name).clone());
+                (self.word, self.subshells) = (None, self.subshells - 1);
+                self.command.words.clear();
+                rest.next();
+            }
+            (_, Some(')')) if self.word.is_some() => {
+                self.subshells -= 1;
+                self.push('(');
+                self.word.get_or_insert_default().extend(rest.next());
+            }
+            _ => self.end_word(),
+        }
+    }
+
+    /// The patterns of a branch of `case` have been taken for commands.
+    fn drop_pattern(&mut self) {
+        let line = self.command.line;
+        let is_case = |one: &Command| one.words.first().is_some_and(|word| word == "case");
+        while self.command.is_auxiliary && !is_case(&self.command) {
+            self.command = self
+                .commands
+                .pop_if(|one| one.line == line)
+                .unwrap_or_default();
+        }
+        self.word = None;
+        match is_case(&self.command) {
+            true => self.end_command(),
+            false => self.command = Command::default(),
+        }
+    }
+
+    fn separator(&mut self, c: char, rest: &mut Rest) {
+        let is_double = c != '\n' && rest.next_if_eq(&c).is_some();
+        self.end_word();
+        if c == '\n' {
+            for delimiter in take(&mut self.delimiters) {
+                while rest.peek().is_some() {
+                    self.line += 1;
+                    if String::from_iter(rest.by_ref().take_while(|c| *c != '\n')).trim()
+                        == delimiter
+                    {
+                        break;
+                    }
+                }
+            }
+        }
+        let Some(first) = self.command.words.first() else {
+            return;
+        };
+        self.is_after_test = c == '&' && (self.is_after_test || TESTS.contains(&first.as_str()));
+        let is_pipe = c == '|' && !is_double;
+        self.command.needs_shell |= is_pipe;
+        self.command.is_background = c == '&' && !is_double;
+        self.end_command();
+        (self.command.needs_shell, self.command.is_auxiliary) = (is_pipe, is_pipe);
+        self.command.is_conditional = c == '|' && is_double || self.is_after_test;
+    }
+
+    fn end_word(&mut self) {
+        let Some(word) = self.word.take() else {
+            return;
+        };
+        match self.redirection.take().as_deref() {
+            None => self.command.words.push(word),
+            Some("<<") => {
+                self.delimiters
+                    .push(word.trim_start_matches('-').to_owned());
+                self.command.needs_shell = true;
+            }
+            Some(operator) if operator.ends_with('&') || word.starts_with("/dev/") => {}
+            Some(operator) => {
+                self.command.writes_file |= operator.starts_with('>');
+                self.command.needs_shell = true;
+                self.command.words.extend([operator.to_owned(), word]);
+            }
+        }
+    }
+
+    fn end_command(&mut self) {
+        self.end_word();
+        self.commands.push(take(&mut self.command));
+    }
 }
 
-/// The line that ends the command's here-document.
-fn here_document(command: &Command) -> Option<String> {
-    let mut words = command.words.iter().filter(|_| command.needs_shell);
-    let delimiter = match words
-        .find_map(|word| word.strip_prefix("<<"))?
-        .trim_start_matches('-')
-    {
-        "" => words.next()?,
-        attached => attached,
-    };
-    // Neither a here-string nor a shift.
-    delimiter
-        .starts_with(|c: char| c.is_alphabetic() || c == '_')
-        .then(|| delimiter.to_owned())
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    /// `?` marks a conditional command, `!` one that needs a shell, and `&` one in the background.
+    #[test]
+    fn compound_commands_are_reduced_to_their_simple_ones() {
+        for (script, expected) in [
+            ("a 2>&1 >/dev/null && b > c", "0 a, 0 !b > c"),
+            (
+                "A=$(b c | d) e &\n\nf `g; h`",
+                "0 &A=$(b c | d) e, 2 f $(g; h)",
+            ),
+            (
+                "case $1 in\n a|b) c ;;\n *) d ;;\nesac\ne",
+                "1 ?c, 2 ?d, 4 e",
+            ),
+            ("f() {\n a\n}\nf\nb", "1 ?a, 4 b"),
+            (
+                "if [[ a && (b) ]]; then c; fi; d || e",
+                "0 ?[[ a && (b) ]], 0 ?c, 0 d, 0 ?e",
+            ),
+            (
+                "a <<-E\nit's\nE\nfor b in c; do d \\\n e; done\nf",
+                "0 !a, 3 d e, 5 f",
+            ),
+        ] {
+            let found = commands(script).into_iter().map(|one| {
+                let marks = [
+                    (one.is_conditional, "?"),
+                    (one.needs_shell, "!"),
+                    (one.is_background, "&"),
+                ];
+                let marks =
+                    String::from_iter(marks.map(|(is_set, mark)| if is_set { mark } else { "" }));
+                format!("{} {marks}{}", one.line, written(&one.words.join(" ")))
+            });
+            assert_eq!(Vec::from_iter(found).join(", "), expected, "{script}");
+        }
+    }
+
+    #[test]
+    fn a_word_has_the_value_that_a_shell_gives_it_or_none() {
+        for (text, expected) in [
+            (r#""$A"'$A'\$${A}b"#, Some("1$A$1b")),
+            ("${B:-2}${EMPTY:-3}${EMPTY-4}${A:-5}", Some("231")),
+            ("$B", None),
+            ("${UNKNOWN:-1}", None),
+            ("${A#1}", None),
+            ("$(a)", None),
+        ] {
+            let variable = |name: &str| match name {
+                "A" => Some(Some("1".to_owned())),
+                "EMPTY" => Some(Some(String::new())),
+                "UNKNOWN" => Some(None),
+                _ => None,
+            };
+            assert_eq!(
+                expand(&commands(text)[0].words[0], variable).as_deref(),
+                expected,
+                "{text}"
+            );
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: RngSeed::Fixed(1),
+            failure_persistence: None,
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn quoted_words_are_read_back(words in prop::collection::vec(r#"[aé '"\\$;&|#\n]{0,6}"#, 1..4)) {
+            let script = Vec::from_iter(words.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''")))).join(" ");
+            prop_assert_eq!(commands(&script), [Command { words, ..Command::default() }]);
+        }
+    }
 }

@@ -31,9 +31,7 @@ const TOOLS: &[(&str, &str, &str, Output)] = &[
         "next",
         "Next.js",
         "out",
-        Output::Server(
-            "`output: \"export\"`. To run the server, set `output: \"standalone\"` and run `euston init` again in its directory",
-        ),
+        Output::Server("`output: \"export\"`"),
     ),
     (
         "nuxt",
@@ -124,9 +122,9 @@ pub(crate) fn find(tree: &Tree, handler: Option<&Handler>) -> anyhow::Result<Opt
     let (own, start) = handler.and_then(|handler| started(tree, handler)).unzip();
     let own = own.map(|package| package.directory);
     if let Some(start) = start.filter(|start| start.kind.is_some()) {
-        return Ok(start.client.zip(own).map(|(client, directory)| Site {
+        return Ok(start.client.map(|directory| Site {
             kind: "its client's files",
-            directory: join(directory, &client),
+            directory,
             command: None,
             is_single_page: false,
             warnings: Vec::new(),
@@ -191,16 +189,18 @@ fn front_end(tree: &Tree, package: &Package<'_>) -> Option<Site> {
         "vite" => vite_output(tree, package)?,
         _ => join(package.directory, default),
     };
+    // A package with a server comes here only if it is not the project's application.
+    let is_static = package.directory.is_empty() && ["next", "nuxt"].contains(tool);
     let warning = match output {
-        Output::Server(setting) => Some(format!(
-            "{tool}: its server does not run; only a static build is served, which needs {setting}"
+        Output::Server(setting) if !is_static => Some(format!(
+            "{tool}: its server does not run; only a static build is served, which needs {setting}. To run the server, build it for Node.js and run `euston init` in its directory"
         )),
         _ => None,
     };
     Some(Site {
         kind,
         directory,
-        command: Some(package.command(tree, Some("build"))),
+        command: Some(package.command(tree)),
         is_single_page: matches!(output, Output::SinglePage),
         warnings: Vec::from_iter(warning),
     })

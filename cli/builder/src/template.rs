@@ -91,6 +91,12 @@ mod tests {
             let (_, text) = found.unwrap();
             let file = project::File::parse(text).expect(template);
             assert_eq!(file.name.as_deref(), Some("shop"), "{template}");
+            assert!(file.follows_ignore_file, "{template}");
+            assert_eq!(
+                file.packages.installs_project,
+                file.mode().is_some(),
+                "{template}"
+            );
             assert_eq!(file.edition, euston_project::Edition::LATEST, "{template}");
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
+use std::io::Read;
 use std::path::Path;
 
 use anyhow::Context;
@@ -52,6 +53,11 @@ const READ: &[&str] = &[
     "wrangler.jsonc",
     "Procfile",
     "Pipfile",
+    "ini",
+    "uv.lock",
+    "poetry.lock",
+    "pnpm-workspace.yaml",
+    ".flaskenv",
 ];
 
 /// Text by relative path, with `/` as the separator. The text is empty if it was not read.
@@ -77,14 +83,15 @@ impl Tree {
                 };
                 let (path, location) = (join(&directory, &name), entry.path());
                 if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    let is_skipped = name.starts_with('.')
+                    let is_skipped = name.starts_with('.') && name != ".docker"
                         || SKIPPED.contains(&name.as_str())
                         || location.join("pyvenv.cfg").exists();
                     queue.extend((!is_skipped).then_some(path));
                 } else if location.is_file() {
                     let is_read = READ.contains(&extension(&name))
                         || READ.contains(&name.as_str())
-                        || is_dockerfile(&name);
+                        || is_dockerfile(&name)
+                        || !name.contains('.') && is_script(&location);
                     let text = (is_read && bytes < BYTES_MAX)
                         .then(|| text_file::read_up_to(&location, FILE_BYTES_MAX));
                     let text = text.and_then(Result::ok).unwrap_or_default();
@@ -136,6 +143,12 @@ impl Tree {
         files.retain(|(path, _)| !parent(path).split('/').any(|name| ASSETS.contains(&name)));
         files
     }
+}
+
+fn is_script(path: &Path) -> bool {
+    let mut start = [0; 2];
+    let read = fs::File::open(path).and_then(|mut file| file.read_exact(&mut start));
+    read.is_ok() && start == *b"#!"
 }
 
 /// `FILE:LINE` of the first line that contains one of `parts`, and is not a comment.

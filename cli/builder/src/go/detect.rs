@@ -5,8 +5,8 @@ use euston_project::Adapter;
 use super::listen;
 use super::programs::BuildSettings;
 use super::source::Packages;
-use crate::docker;
 use crate::handler::{Build, Handler, Limit, code_warnings};
+use crate::launch::Launch;
 use crate::tree::{Tree, depth, file_name, join, parent};
 
 const LIMITS: &[Limit] = &[
@@ -27,8 +27,8 @@ const LIMITS: &[Limit] = &[
 const SECONDARY: &[&str] = &["example", "examples", "tools", "hack", "scripts"];
 
 pub(super) fn find(tree: &Tree) -> Option<Handler> {
-    let (packages, words) = (Packages::of(tree), docker::builds(tree));
-    let started = started_package(tree);
+    let (packages, launch) = (Packages::of(tree), Launch::read(tree, Adapter::Go, ""));
+    let (words, started) = (launch.words(), started_package(&launch));
     let mut programs = Vec::from_iter(packages.mains().map(|main| {
         let (files, directory) = (packages.program(main), parent(main));
         let names_it = |word: &String| {
@@ -51,8 +51,8 @@ pub(super) fn find(tree: &Tree) -> Option<Handler> {
 
     let (protocol, about_protocol) = listen::protocol(files);
     let (port, about_port) = protocol.map(|_| listen::port(files)).unwrap_or_default();
-    let in_image = docker::find(tree, main).and_then(|path| docker::read(tree, path).ok());
-    let in_image = in_image.and_then(|(_, built)| BuildSettings::of(parent(main), &built));
+    let image = Launch::read(tree, Adapter::Go, main).image;
+    let in_image = image.and_then(|one| BuildSettings::of(parent(main), &one.details.programs));
     let in_image = in_image.unwrap_or_default().programs;
     let others = others.iter().map(|(_, main, _)| entry(main));
     let others = others.filter(|other| !in_image.values().any(|entry| entry == other));
@@ -78,10 +78,15 @@ pub(super) fn find(tree: &Tree) -> Option<Handler> {
 }
 
 /// The package of the program that the Dockerfile's command line starts.
-fn started_package(tree: &Tree) -> Option<String> {
-    let (dockerfile, programs) = docker::read(tree, docker::find(tree, "")?).ok()?;
-    let path = Some(dockerfile.config.program_path()?);
-    Some(programs.into_iter().find(|one| one.path == path)?.package)
+fn started_package(launch: &Launch) -> Option<String> {
+    let programs = &launch.image.as_ref()?.details.programs;
+    launch.container.iter().rev().find_map(|step| {
+        let is_started = |path: &String| file_name(path) == step.program();
+        let program = programs
+            .iter()
+            .find(|one| one.path.as_ref().is_some_and(is_started))?;
+        Some(program.package.clone())
+    })
 }
 
 fn entry(main: &str) -> String {

@@ -20,6 +20,7 @@ const PLAIN_START: &[&str] = &["ListenAndServe(", ".Serve(", ".Run(", ".Start(",
 const TLS_START: &[&str] = &["ServeTLS(", "RunTLS(", "StartTLS(", "ListenTLS("];
 const TLS_OPTION: &[&str] = &["grpc.Creds(", "tls.Listen(", "tls.NewListener("];
 const TCP: &[&str] = &["net.Listen(", "net.ListenTCP(", "tls.Listen("];
+const OTHER_SERVERS: &[&str] = &[".Accept()", "dns.Server{"];
 /// In lower case. These mark the ports of other servers, and secondary ones.
 const OTHER_PORTS: &[&str] = &[
     "db", "database", "postgres", "sql", "redis", "mongo", "smtp", "dial", "client", "metrics",
@@ -33,11 +34,20 @@ pub(super) fn protocol(files: &Files<'_>) -> (Option<Protocol>, Option<String>) 
     let if_tls = "if it uses TLS on its port, set `protocol = \"tcp\"`";
     let tls = at(TLS_START, if_tls).or_else(|| at(TLS_OPTION, if_tls));
     let several = "it may have several servers; check `port` and `protocol`";
+    // An HTTP server beside another one usually only monitors it. A TCP port passes both protocols.
+    let in_main = |(_, text): &(&str, &str)| {
+        text.contains("\nfunc main()") && code(text).any(|line| has_any(line, HTTP))
+    };
+    let other = at(
+        OTHER_SERVERS,
+        "it may have several servers, so `protocol` is \"tcp\"; check `port`, and set \"http\" if that one serves HTTP",
+    );
     match (has(HTTP), has(GRPC)) {
+        (true, _) if other.is_some() && !files.iter().any(in_main) => (Some(Protocol::Tcp), other),
         _ if has(TLS_START) && !has(PLAIN_START) => (Some(Protocol::Tcp), None),
         // A port for HTTP also passes gRPC.
         (true, true) => (Some(Protocol::Http), at(GRPC, several)),
-        (true, false) => (Some(Protocol::Http), at(&[".Accept()"], several).or(tls)),
+        (true, false) => (Some(Protocol::Http), at(OTHER_SERVERS, several).or(tls)),
         (false, true) => (Some(Protocol::Grpc), tls),
         (false, false) => (has(TCP).then_some(Protocol::Tcp), None),
     }

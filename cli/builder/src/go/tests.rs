@@ -92,6 +92,20 @@ fn the_protocol_and_the_port_come_from_the_code() {
 }
 
 #[test]
+fn a_port_is_tcp_if_http_may_only_monitor_another_server() {
+    let import = "package main\nimport \"example.com/shop/api\"\nfunc main() {}";
+    let (both, other) = (format!("{SERVE}\nl.Accept()"), "package main\nl.Accept()");
+    assert_eq!(
+        found(&[("a.go", import), ("api/api.go", &both)]).1,
+        Some(Tcp)
+    );
+    assert_eq!(
+        found(&[("main.go", SERVE), ("other.go", other)]).1,
+        Some(Http)
+    );
+}
+
+#[test]
 fn the_entry_is_the_program_of_the_dockerfile_or_else_the_server() {
     let mut files = vec![
         ("cmd/admin/main.go", ""),

@@ -1,12 +1,23 @@
 //! Writes the `euston.toml` of an existing project.
 //!
 //! `tree` reads the project's files. The other steps have no I/O: each language finds its handler, `site` finds static files,
-//! `service` reads the Dockerfile, and `plan` combines them. For Python, the build's resolver then checks the packages.
+//! `launch` reads the Procfile and the Dockerfile, `takeover` turns what they do into a `draft` or a warning, and `plan` combines them.
+//! For Python, the build's resolver then checks the packages.
 
+mod application;
+mod commands;
+mod copies;
+mod draft;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzz;
 mod plan;
+mod process;
 mod service;
+mod steps;
+mod takeover;
 #[cfg(test)]
 mod tests;
+mod variables;
 
 use std::fs;
 use std::io::Write;

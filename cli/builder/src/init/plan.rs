@@ -1,19 +1,20 @@
 //! Decides what a project is, and writes its `euston.toml`.
 
 use anyhow::{Context, bail};
-use euston_project::{Edition, SpinManifest};
+use euston_project::{Adapter, SpinManifest};
 use euston_spin::MANIFEST_FILE;
 use serde_json::json;
 
-use super::service::{Service, table};
+use super::application::Application;
+use super::draft::Draft;
+use super::takeover;
 use crate::handler::{Build, Handler};
 use crate::languages;
+use crate::launch::Launch;
 use crate::project::{FILE, workload_name};
 use crate::python::detect::needs_handler_mode;
-use crate::python::start::Start;
 use crate::site::{self, Site};
-use crate::tree::{Tree, depth, extension};
-use crate::typescript::detect::started;
+use crate::tree::{Tree, depth, extension, is_dockerfile};
 
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -41,10 +42,15 @@ impl Plan {
             handlers.clear();
         }
         let handler = handlers.first();
-        let service = handler.and_then(|handler| service(tree, handler));
-        let site = match service {
-            Some(_) => None,
-            None => site::find(tree, handler)?,
+        let adapter = handler.and_then(|handler| match handler.build {
+            Build::Adapter { adapter, .. } => Some(adapter),
+            Build::Command { .. } => None,
+        });
+        // A program with its own `main` also serves its own files.
+        let is_compiled = adapter.is_some_and(Adapter::builds_command);
+        let site = match is_compiled {
+            true => None,
+            false => site::find(tree, handler)?,
         };
         if handler.is_none() && site.is_none() {
             bail!(
@@ -52,26 +58,44 @@ impl Plan {
                  Write {FILE} by hand, or start with `euston new`"
             );
         }
-        let mut service = service.unwrap_or_default();
-        if let Some((_, start)) = handler.and_then(|handler| started(tree, handler))
-            && !start.args.is_empty()
+        let mut draft = Draft {
+            name: name(directory_name),
+            needs_handler_mode: adapter == Some(Adapter::Python) && needs_handler_mode(tree),
+            warnings: handler
+                .map(|handler| handler.warnings.clone())
+                .unwrap_or_default(),
+            ..Draft::default()
+        };
+        if let Some((handler, adapter)) = handler.zip(adapter) {
+            let launch = Launch::read(tree, adapter, &handler.path);
+            takeover::apply(
+                &Application {
+                    tree,
+                    handler,
+                    adapter,
+                    site: site.as_ref(),
+                    launch,
+                },
+                &mut draft,
+            );
+        } else {
+            draft.warnings.extend(unread_warning(tree));
+        }
+        if is_compiled
+            && draft.files.is_empty()
+            && let Ok(Some(Site { directory, .. })) = site::find(tree, handler)
         {
-            service.keys += &format!("args = {}\n", json!(start.args));
+            draft.warn(format!("{directory}: it is not built or deployed; unless the program embeds it, list it under [files]"));
+        }
+        if handler.is_some() {
+            let warnings = data_warnings(tree, draft.release.is_some());
+            draft.warnings.extend(warnings);
         }
         let mut plan = Self {
-            kinds: Vec::new(),
-            text: render(&name(directory_name), handler, &service, site.as_ref()),
-            warnings: Vec::new(),
+            kinds: Vec::from_iter(handler.map(|handler| handler.kind)),
+            text: draft.render(handler, site.as_ref()),
+            warnings: draft.warnings,
         };
-        if let Some(handler) = handler {
-            if extension(&handler.path) == "py" {
-                plan.add_python_settings(tree);
-            }
-            plan.kinds.push(handler.kind);
-            plan.warnings.extend(handler.warnings.clone());
-            plan.warnings.extend(service.warnings);
-            plan.warnings.extend(data_warnings(tree));
-        }
         plan.warnings.extend(handlers.iter().skip(1).map(|Handler { kind, path, .. }| {
             format!("{path}: a project has one handler, so this {kind} application is left out; run `euston init` in its directory")
         }));
@@ -81,48 +105,19 @@ impl Plan {
         }
         Ok(plan)
     }
-
-    fn add_python_settings(&mut self, tree: &Tree) {
-        let start = Start::read(tree);
-        self.warnings.extend(start.warnings);
-        if needs_handler_mode(tree) {
-            self.text += "\n[sandbox]\nmode = \"handler\"   # for spin-sdk\n";
-            let lost = |words: Vec<String>| {
-                format!(
-                    "{:?} does not run, because a handler has no release command",
-                    words.join(" ")
-                )
-            };
-            self.warnings.extend(start.release.map(lost));
-        } else if let Some(words) = start.release {
-            self.text += &table("release", &[("command".to_owned(), words)].into());
-        }
-    }
 }
 
 fn is_worker(handler: &Handler) -> bool {
     matches!(handler.build, Build::Adapter { adapter, protocol: None, .. } if adapter.builds_command())
 }
 
-/// `None` unless the code has its own `main`. Such a program also serves its own files.
-fn service(tree: &Tree, handler: &Handler) -> Option<Service> {
-    let Build::Adapter {
-        adapter,
-        port,
-        protocol,
-        ..
-    } = handler.build
-    else {
-        return None;
-    };
-    let new = || Service::new(tree, &handler.path, port, protocol);
-    let mut service = adapter.builds_command().then(new)?;
-    if let Ok(Some(Site { directory, .. })) = site::find(tree, Some(handler))
-        && service.tables.is_empty()
-    {
-        service.warnings.push(format!("{directory}: it is not built or deployed; unless the program embeds it, list it under [files]"));
-    }
-    Some(service)
+/// A site and a handler in Rust have no process.
+fn unread_warning(tree: &Tree) -> Option<String> {
+    let files = tree.named(|name| name == "Procfile" || is_dockerfile(name));
+    let (path, _) = files.first().filter(|(path, _)| depth(path) == 0)?;
+    Some(format!(
+        "{path}: it was not read, because the node serves this project; compare it with {FILE}"
+    ))
 }
 
 fn name(original: &str) -> String {
@@ -137,7 +132,11 @@ fn spin(tree: &Tree, directory_name: &str) -> anyhow::Result<Plan> {
     Ok(Plan {
         kinds: vec!["Spin"],
         // It may have been deployed without this file, so it gets no `bucket-scope`.
-        text: render(&name, None, &Service::default(), None),
+        text: Draft {
+            name,
+            ..Draft::default()
+        }
+        .render(None, None),
         warnings: Vec::from_iter(env_file_warning(tree)),
     })
 }
@@ -151,7 +150,7 @@ fn env_file_warning(tree: &Tree) -> Option<String> {
     ))
 }
 
-fn data_warnings(tree: &Tree) -> Vec<String> {
+fn data_warnings(tree: &Tree, has_release: bool) -> Vec<String> {
     let databases = tree.named(|name| matches!(extension(name), "db" | "sqlite" | "sqlite3"));
     let database = databases.first().map(|(path, _)| {
         format!(
@@ -165,53 +164,12 @@ fn data_warnings(tree: &Tree) -> Vec<String> {
             "{directory}: these migrations do not run unless your code applies them. If they are for SQLite, add `migrations = \"{directory}\"` under [stores] in {FILE}"
         ))
     });
-    [env_file_warning(tree), database, migrations]
-        .into_iter()
-        .flatten()
-        .collect()
-}
-
-/// JSON's strings are valid in TOML.
-fn render(name: &str, handler: Option<&Handler>, service: &Service, site: Option<&Site>) -> String {
-    let line = |key: &str, value: &str| format!("{key} = {}\n", json!(value));
-    let edition = format!("edition = {}\n", Edition::LATEST.number());
-    let (mut text, mut build) = (edition + &line("name", name) + &service.keys, String::new());
-    let mut commands = Vec::new();
-    match handler.map(|handler| &handler.build) {
-        Some(Build::Adapter {
-            adapter,
-            entry,
-            before,
-            ..
-        }) => {
-            build = line("adapter", adapter.name()) + &line("entry", entry) + &service.build;
-            commands.extend(before.as_deref());
-        }
-        Some(Build::Command { command, source }) => {
-            text += &line("source", source);
-            commands.push(command.as_str());
-        }
-        None => {}
-    }
-    commands.extend(site.and_then(|site| site.command.as_deref()));
-    if !commands.is_empty() {
-        build += &line("command", &commands.join(" && "));
-    }
-    if !build.is_empty() {
-        text += &format!("\n[build]\n{build}");
-    }
-    text += &service.tables;
-    if let Some(site) = site {
-        text += &format!("\n[static]\n{}", line("directory", &site.directory));
-        text += if site.is_single_page {
-            "fallback = \"index.html\"\n"
-        } else {
-            ""
-        };
-    }
-    if handler.is_some() {
-        // The edition's default depends on the cluster, so it does not apply to `--dry-run`.
-        text += "\n[stores]\nbucket-scope = \"application\"\n";
-    }
-    text
+    [
+        env_file_warning(tree),
+        database,
+        migrations.filter(|_| !has_release),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }

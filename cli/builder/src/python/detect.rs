@@ -2,9 +2,10 @@
 
 use toml::{Table, Value};
 
-use super::start::{SERVERS, Start};
+use super::start::{self, SERVERS};
 use crate::handler::{Build, Handler, Limit, NO_WEBSOCKETS, USE_WORKERS, code_warnings};
-use crate::tree::{Tree, depth, file_name, is_comment, is_within, parent};
+use crate::launch::Launch;
+use crate::tree::{Tree, depth, extension, file_name, is_comment, is_within, parent};
 use euston_project::Adapter;
 
 const GENERIC: &str = "Python";
@@ -59,7 +60,20 @@ enum Evidence {
 
 pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     let mut sources = tree.sources(&["py"]);
-    let mut candidates = served(tree, &sources);
+    let launch = Launch::read(tree, Adapter::Python, "");
+    let servers = launch
+        .starts()
+        .filter_map(|steps| start::server(tree, steps));
+    let targets = Vec::from_iter(servers.flat_map(|server| server.targets));
+    let mut candidates = served(tree, &sources, &targets);
+    // `python FILE`, `flask run` and `fastapi run` name only a file.
+    let is_started = |path: &str| {
+        targets.iter().any(|target| {
+            files_of(target)
+                .iter()
+                .any(|file| std::path::Path::new(path).ends_with(file))
+        })
+    };
     for (path, text) in &sources {
         // Of equal candidates the first wins, and a file's last application usually mounts the others.
         let found = text.lines().rev().filter_map(definition);
@@ -71,7 +85,9 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
             .min_by_key(|(evidence, path, attribute)| {
                 let usual = ENTRIES.iter().position(|name| *name == file_name(path));
                 (
+                    *evidence != Evidence::Started && !is_started(path),
                     *evidence,
+                    path.contains("celery") || path.contains("worker"),
                     depth(path),
                     usual.unwrap_or(ENTRIES.len()),
                     attribute != "app",
@@ -114,7 +130,12 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
 
 /// Whether the project lists Spin's SDK, whose asynchronous calls process mode lacks.
 pub(crate) fn needs_handler_mode(tree: &Tree) -> bool {
-    let lists = ["requirements.txt", "pyproject.toml"].map(|name| (name, tree.text(name)));
+    let mut lists =
+        Vec::from(["pyproject.toml", "requirements.txt"].map(|name| (name, tree.text(name))));
+    // The build prefers a lock to requirements.txt.
+    if tree.has("pyproject.toml") && (tree.has("uv.lock") || tree.has("poetry.lock")) {
+        lists.pop();
+    }
     packages(&lists).iter().any(|name| name == "spin-sdk")
 }
 
@@ -154,8 +175,8 @@ fn definition(line: &str) -> Option<(Evidence, String)> {
     let (target, value) = line.split_once('=')?;
     let name = target.split(':').next()?.trim_end();
     let called = value.split_once('(')?.0.trim().rsplit('.').next()?;
-    let is_application =
-        is_identifier(name) && (is_usual(name) && is_factory(called) || framework(line).is_some());
+    let is_application = is_identifier(name)
+        && (is_factory(called) && !name.contains("celery") || framework(line).is_some());
     is_application.then(|| (Evidence::Defined, name.to_owned()))
 }
 
@@ -166,17 +187,29 @@ fn is_factory(name: &str) -> bool {
     )
 }
 
-/// The `MODULE:ATTRIBUTE` that a Procfile, a Dockerfile or a call such as `uvicorn.run` names.
-fn served<'a>(tree: &Tree, sources: &[(&'a str, &str)]) -> Vec<(Evidence, &'a str, String)> {
+/// The files that may have the module of a server's target.
+fn files_of(target: &str) -> Vec<String> {
+    let module = target.split(':').next().unwrap_or_default();
+    if extension(module) == "py" {
+        return vec![module.trim_start_matches("./").to_owned()];
+    }
+    let module = module.replace('.', "/");
+    vec![format!("{module}.py"), format!("{module}/__init__.py")]
+}
+
+/// The `MODULE:ATTRIBUTE` among the `targets` of the start command, or in another command or a call such as `uvicorn.run`.
+fn served<'a>(
+    tree: &Tree,
+    sources: &[(&'a str, &str)],
+    targets: &[String],
+) -> Vec<(Evidence, &'a str, String)> {
     let files =
         tree.named(|name| matches!(name, "Procfile" | "Dockerfile") || name.ends_with(".py"));
     let lines = files.iter().flat_map(|(_, text)| text.lines());
     let lines = lines
         .filter(|line| !is_comment(line) && SERVERS.iter().any(|server| line.contains(server)));
     let resolve = |evidence, word: &str| {
-        let (module, attribute) = word.split_once(':')?;
-        let module = module.replace('.', "/");
-        let names = [format!("{module}.py"), format!("{module}/__init__.py")];
+        let ((_, attribute), names) = (word.split_once(':')?, files_of(word));
         let (path, _) = sources.iter().find(|(path, _)| {
             names
                 .iter()
@@ -189,7 +222,6 @@ fn served<'a>(tree: &Tree, sources: &[(&'a str, &str)]) -> Vec<(Evidence, &'a st
         };
         is_identifier(name).then(|| (evidence, *path, format!("{name}{call}")))
     };
-    let targets = Start::read(tree).targets;
     let started = targets
         .iter()
         .find_map(|target| resolve(Evidence::Started, target));

@@ -1,11 +1,8 @@
 //! Python.
 
+pub(crate) mod commands;
 pub(crate) mod detect;
-mod dockerfile;
-#[cfg(any(test, feature = "fuzzing"))]
-pub mod fuzz;
 pub(crate) mod resolver;
-mod script;
 pub(crate) mod start;
 #[cfg(test)]
 mod tests;

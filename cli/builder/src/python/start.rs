@@ -1,13 +1,7 @@
-//! How a Procfile or Dockerfile starts a Python application: its server, and the commands before that.
+//! Finds the server among the commands that start a Python application, and reads its options.
 
-use std::collections::BTreeSet;
-
-use super::dockerfile;
-use super::script::expand;
-use crate::docker;
-use crate::handler::shell_word;
-use crate::shell::{self, Command};
-use crate::tree::{Tree, extension, file_name};
+use crate::launch::{Server, Step};
+use crate::tree::{Tree, extension, file_name, is_comment, join};
 
 /// Servers whose argument is `MODULE[:ATTRIBUTE]`, by the names of their modules.
 pub(super) const SERVERS: &[&str] = &[
@@ -19,215 +13,286 @@ pub(super) const SERVERS: &[&str] = &[
     "waitress",
     "uwsgi",
 ];
-/// Options of servers that change what the application sees.
-const SETTINGS: &[&str] = &[
-    "--root-path",
-    "--env",
-    "-e",
-    "--env-file",
-    "--url-prefix",
-    "--config",
-    "-c",
+/// Options without a value.
+const FLAGS: &[&str] = &[
+    "factory",
+    "call",
+    "preload",
+    "reload",
+    "proxy-headers",
+    "no-access-log",
+    "access-log",
+    "no-server-header",
+    "capture-output",
+    "master",
+    "enable-threads",
+    "noreload",
+    "debug",
 ];
-/// Commands that packages install.
-const PROGRAMS: &[&str] = &[
-    "alembic",
-    "flask",
-    "django-admin",
-    "aerich",
-    "yoyo",
-    "celery",
-    "rq",
+/// Options whose task the node has. One that ends with `-` is a prefix.
+const IMPLIED: &[&str] = &[
+    "b",
+    "bind",
+    "host",
+    "p",
+    "port",
+    "listen",
+    "k",
+    "worker-class",
+    "worker-tmp-dir",
+    "n",
+    "name",
+    "preload",
+    "loop",
+    "http",
+    "ws",
+    "interface",
+    "reload",
+    "noreload",
+    "factory",
+    "call",
+    "proxy-headers",
+    "forwarded-allow-ips",
+    "no-server-header",
+    "capture-output",
+    "log-",
+    "access-",
+    "error-",
+    "no-access-log",
+    "keep-alive",
+    "timeout-keep-alive",
+    "max-requests",
+    "max-requests-jitter",
+    "user",
+    "group",
+    "pid",
+    "master",
+    "socket",
+    "http-socket",
+    "enable-threads",
+    "die-on-term",
+    "vacuum",
+    "uid",
+    "gid",
+    "pidfile",
+    "strict",
+    "need-app",
+    "lazy-apps",
+    "single-interpreter",
+    "thunder-lock",
+    "buffer-size",
+    "post-buffering",
+    "plugin",
+    "plugins",
+    "auto-procname",
+    "disable-logging",
+    "disable-write-exception",
+    "ignore-",
+    "if-",
+    "endif",
+    "h",
 ];
-/// The variables that only an image's tools or its server need. A name that ends with `_` is a prefix.
-const TOOL_VARIABLES: &[&str] = &[
-    "PATH",
-    "PORT",
-    "PYTHONUNBUFFERED",
-    "PYTHONDONTWRITEBYTECODE",
-    "PIP_",
-    "POETRY_",
-    "UV_",
-    "VIRTUAL_ENV",
-    "DEBIAN_",
-];
-const CHECK: &str = "check the entry and the release command";
-const MIGRATES: &[&str] = &["migrate", "upgrade", "apply"];
+/// Options that the adapter applies in the command line of gunicorn or uvicorn.
+const KEPT: &[&str] = &["root-path", "lifespan", "chdir", "app-dir", "pythonpath"];
+const GUNICORN_SETTINGS: &str = "gunicorn.conf.py";
 
-#[derive(Debug, Default, PartialEq)]
-pub(crate) struct Start {
-    /// The server's arguments that may name the application, as `MODULE:ATTRIBUTE`.
-    pub(super) targets: Vec<String>,
-    pub(crate) release: Option<Vec<String>>,
-    pub(crate) warnings: Vec<String>,
-}
-
-impl Start {
-    /// A Procfile takes precedence.
-    pub(crate) fn read(tree: &Tree) -> Self {
-        let mut start = Self::default();
-        let (mut file, mut variables) = ("Procfile", BTreeSet::new());
-        let [mut web, release] = start.read_procfile(tree.text(file));
-        let release = expand(tree, release, &mut variables);
-        if web.is_empty()
-            && let Some(path) = docker::find(tree, "")
-        {
-            match dockerfile::commands(tree.text(path), &mut variables) {
-                Ok(commands) => web = commands,
-                Err(line) => start
-                    .warnings
-                    .push(format!("{path}:{line}: it cannot be parsed; {CHECK}")),
-            }
-            file = if release.is_empty() { path } else { file };
-        }
-        let mut web = expand(tree, web, &mut variables);
-        start.name_variables(file, variables);
-        // A development server is usually the other branch of a condition. Without a known server, the last command serves.
-        let rank = |command| (SERVERS.contains(&program(command)), is_server(command));
-        let server = (0..web.len()).max_by_key(|index| rank(&web[*index]));
-        match server.map(|index| web.remove(index)) {
-            Some(server) if is_server(&server) => start.read_server(file, &server.words),
-            Some(script) if is_python(&script) => start.warnings.push(format!(
-                "{file}: the entry is imported, so code under `__main__` does not run; if it does more than start the server, set `args = {:?}`", script.words
-            )),
-            Some(other) => start.warnings.push(format!("{file}: {:?} is not a known server; {CHECK}", line(&other.words))),
-            None => {}
-        }
-        web.retain(|command| (is_python(command) || may_migrate(command)) && !is_server(command));
-        start.choose_release(file, release, web);
-        start
-    }
-
-    /// The commands of `web` and `release`.
-    fn read_procfile(&mut self, text: &str) -> [Vec<Command>; 2] {
-        let [mut web, mut release] = [Vec::new(), Vec::new()];
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-        let is_name = |name: &str| {
-            name.chars()
-                .all(|c| c.is_alphanumeric() || "-_".contains(c))
-        };
-        for (number, line) in (1_usize..).zip(text.split(['\n', '\r']).map(str::trim)) {
-            match line
-                .split_once(':')
-                .map(|(name, script)| (name.trim(), script.trim()))
-            {
-                _ if line.is_empty() || line.starts_with('#') => {}
-                Some(("web", script)) => web = shell::commands(script),
-                Some(("release", script)) => release = shell::commands(script),
-                Some((name, _)) if is_name(name) => self.warnings.push(format!(
-                    "Procfile: the process {name:?} does not run; add it under [[workers]]"
-                )),
-                _ => self.warnings.push(format!(
-                    "Procfile:{number}: expected `NAME: COMMAND`; {CHECK}"
-                )),
-            }
-        }
-        [web, release]
-    }
-
-    fn name_variables(&mut self, file: &str, mut names: BTreeSet<String>) {
-        names.retain(|name| {
-            !TOOL_VARIABLES
-                .iter()
-                .any(|tool| name == tool || tool.ends_with('_') && name.starts_with(tool))
-        });
-        if !names.is_empty() {
-            let names = Vec::from_iter(names);
-            self.warnings.push(format!("{file}: the variables {names:?} are not taken over; set those that the application reads under [env]"));
-        }
-    }
-
-    fn read_server(&mut self, file: &str, words: &[String]) {
-        let call = if words
-            .iter()
-            .any(|word| word == "--factory" || word == "--call")
-        {
-            "()"
-        } else {
-            ""
-        };
-        for (previous, word) in words.iter().zip(&words[1..]) {
-            let (option, value) = word
-                .split_once('=')
-                .filter(|_| word.starts_with('-'))
-                .unwrap_or((word, word));
-            if SETTINGS.contains(&option) {
-                self.warnings.push(format!("{file}: the server's option {option} is not taken over; put its command into `args`"));
-            } else if value.contains('$') && !word.starts_with('-') && !previous.starts_with('-') {
-                self.warnings.push(format!(
-                    "{file}: the server's argument {word:?} depends on a variable; check the entry"
-                ));
-            } else if value.contains(':') {
-                self.targets.insert(0, format!("{value}{call}"));
-            } else if !word.starts_with('-')
-                && (word.ends_with("sgi") || !previous.starts_with('-'))
-            {
-                self.targets.push(format!("{word}:application"));
-            }
-        }
-    }
-
-    /// There is one release command. Of the commands before the server only a migration qualifies, since others may write local files.
-    fn choose_release(&mut self, file: &str, declared: Vec<Command>, before_server: Vec<Command>) {
-        let declared_count = declared.len();
-        let commands = declared.into_iter().chain(before_server).enumerate();
-        // The adapter serves Django's static files from where they are.
-        let commands =
-            Vec::from_iter(commands.filter(|(_, command)| !has_word(command, &["collectstatic"])));
-        let usable = || {
-            commands.iter().filter(|(_, command)| {
-                !command.needs_shell && is_python(command) && !is_server(command)
-            })
-        };
-        let migration = usable().find(|(_, command)| has_word(command, MIGRATES));
-        let chosen = migration.or_else(|| usable().find(|(index, _)| *index < declared_count));
-        self.release = chosen.map(|(_, command)| command.words.clone());
-        for (_, Command { words, .. }) in &commands {
-            if self.release.as_ref() != Some(words) {
-                let line = line(words);
-                self.warnings.push(format!("{file}: {line:?} does not run; if it is needed, use [release], `euston app run`, or `command` under [build]"));
-            }
-        }
-    }
-}
-
-pub(super) fn line(words: &[String]) -> String {
-    Vec::from_iter(words.iter().map(|word| shell_word(word))).join(" ")
-}
-
-fn may_migrate(command: &Command) -> bool {
-    let text = command.words.join(" ");
-    MIGRATES.iter().any(|word| text.contains(word))
-}
-
-fn has_word(command: &Command, words: &[&str]) -> bool {
-    command
-        .words
+/// A development server is usually the other branch of a condition.
+pub(crate) fn server(tree: &Tree, steps: &[Step]) -> Option<Server> {
+    let rank = |step: &Step| {
+        (
+            SERVERS.contains(&program(step)),
+            is_server(step),
+            !step.is_background,
+        )
+    };
+    let (index, step) = steps
         .iter()
-        .any(|word| words.contains(&word.as_str()))
+        .enumerate()
+        .max_by_key(|(_, step)| rank(step))?;
+    let mut server = Server {
+        index,
+        port: step.port(),
+        ..Server::default()
+    };
+    if is_server(step) {
+        read_options(tree, step, &mut server);
+    } else {
+        let words = super::commands::in_pod(tree, step)
+            .ok()
+            .filter(|_| !step.has_word(&["migrate", "upgrade"]))?;
+        let script = words.iter().find(|word| extension(word) == "py");
+        server
+            .targets
+            .extend(script.cloned().or(step.option(&["-m"]).map(str::to_owned)));
+        server.warnings.push(format!(
+            "{}: the entry is imported, so code under `__main__` does not run; if it does more than start the server, set `args = {}`",
+            step.place,
+            crate::credentials::list(&words)
+        ));
+    }
+    Some(server)
+}
+
+fn read_options(tree: &Tree, step: &Step, server: &mut Server) {
+    let (place, name) = (&step.place, program(step));
+    let (mut options, operands) = split(&step.local_words(tree), name);
+    let mut lost = Vec::new();
+    if name == "uwsgi" {
+        let files = options
+            .iter()
+            .filter(|(key, _)| key == "ini")
+            .map(|(_, path)| path);
+        let file = files
+            .chain(&operands)
+            .find_map(|word| tree.0.get(word).or(tree.0.get(&step.path(word)?)));
+        options.retain(|(key, _)| key != "ini" || file.is_none());
+        options.extend(file.iter().flat_map(|text| ini_options(text)));
+    }
+    let call = if step.has_word(&["--factory", "--call"]) {
+        "()"
+    } else {
+        ""
+    };
+    let mut kept = Vec::new();
+    for (key, value) in &options {
+        match key.as_str() {
+            "w" | "workers" | "processes" if name != "uwsgi" || key != "w" => match value.parse() {
+                Ok(count) => server.workers = Some(count),
+                Err(_) => server.warnings.push(format!("{place}: the number of workers is not known; set `workers` under [sandbox]")),
+            },
+            "e" | "env" => {
+                let pair = value.split_once('=');
+                server.variables.extend(pair.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            }
+            "app" => server.targets.push(value.clone()),
+            "w" | "module" | "wsgi" | "wsgi-file" => server.targets.push(target(value, call)),
+            "http" | "http-socket" => server.port = server.port.or(value.rsplit(':').next().and_then(|port| port.parse().ok())),
+            "chdir" | "app-dir" | "pythonpath" if value == "." => {}
+            key if KEPT.contains(&key) && ["gunicorn", "uvicorn"].contains(&name) => {
+                kept.extend([format!("--{key}"), value.clone()]);
+            }
+            "threads" => server.warnings.push(format!(
+                "{place}: there are no {value:?} threads, so a process serves one blocking request at a time; raise `workers` under [sandbox] if requests wait"
+            )),
+            "c" | "config" => server.warnings.push(settings_warning(value)),
+            key if IMPLIED.iter().any(|one| key == *one || one.ends_with('-') && key.starts_with(one)) => {}
+            key => lost.push(key.to_owned()),
+        }
+    }
+    for word in operands
+        .iter()
+        .filter(|word| !word.starts_with(|c: char| c.is_ascii_digit()))
+    {
+        if word.contains('$') {
+            server.warnings.push(format!(
+                "{place}: the server's argument {word:?} depends on a variable; check the entry"
+            ));
+        }
+        server.targets.push(target(word, call));
+    }
+    server
+        .targets
+        .sort_by_key(|target| target.ends_with(":application"));
+    let of_flask = step.variables.get("FLASK_APP").filter(|_| name == "flask");
+    server
+        .targets
+        .extend(of_flask.and_then(|one| one.value.clone()));
+    if let (false, Some(target)) = (kept.is_empty(), operands.first()) {
+        let factory = step
+            .has_word(&["--factory"])
+            .then(|| "--factory".to_owned());
+        server.args = [name.to_owned(), target.clone()]
+            .into_iter()
+            .chain(kept)
+            .chain(factory)
+            .collect();
+    }
+    let implicit = join(&step.directory().unwrap_or_default(), GUNICORN_SETTINGS);
+    if name == "gunicorn" && tree.has(&implicit) && step.option(&["-c", "--config"]).is_none() {
+        server.warnings.push(settings_warning(&implicit));
+    }
+    lost.sort();
+    lost.dedup();
+    if !lost.is_empty() {
+        server.warnings.push(format!(
+            "{place}: the node is the server, so these options of {name} are not taken over: {}. See [limits] and [gateway]",
+            lost.join(", ").escape_debug()
+        ));
+    }
+}
+
+fn settings_warning(path: &str) -> String {
+    format!(
+        "{}: the server's settings and hooks in it do not apply; set its `workers` under [sandbox]",
+        path.escape_debug()
+    )
+}
+
+/// `MODULE:ATTRIBUTE`, or a file.
+fn target(word: &str, call: &str) -> String {
+    match word.contains(':') || extension(word) == "py" {
+        true => format!("{word}{call}"),
+        false => format!("{word}:application"),
+    }
+}
+
+/// The options without their dashes, and the operands.
+fn split(words: &[String], program: &str) -> (Vec<(String, String)>, Vec<String>) {
+    let start = words
+        .iter()
+        .position(|word| file_name(word).starts_with(program));
+    let mut words = words.iter().skip(start.unwrap_or_default() + 1).peekable();
+    let (mut options, mut operands) = (Vec::new(), Vec::new());
+    while let Some(word) = words.next() {
+        let (key, attached) = match (word.strip_prefix("--"), word.strip_prefix('-')) {
+            (Some(long), _) => long
+                .split_once('=')
+                .map_or((long, None), |(key, value)| (key, Some(value))),
+            (_, Some(short)) => match short.split_at_checked(1) {
+                Some((key, value)) if !value.is_empty() => {
+                    (key, Some(value.trim_start_matches('=')))
+                }
+                _ => (short, None),
+            },
+            _ => {
+                operands.push(word.clone());
+                continue;
+            }
+        };
+        let is_value = |next: &&String| *next == "-" || !next.starts_with('-');
+        let value = attached.or_else(|| {
+            words
+                .next_if(|next| !FLAGS.contains(&key) && is_value(next))
+                .map(String::as_str)
+        });
+        options.push((key.to_owned(), value.unwrap_or_default().to_owned()));
+    }
+    (options, operands)
+}
+
+/// The lines of uWSGI's configuration file are its options.
+fn ini_options(text: &str) -> impl Iterator<Item = (String, String)> {
+    let lines = text
+        .lines()
+        .filter(|line| !is_comment(line) && !line.starts_with([';', '#']));
+    let pairs = lines.filter_map(|line| line.split_once('='));
+    pairs.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()))
 }
 
 /// The program's name, or the module of `python -m`.
-fn program(command: &Command) -> &str {
-    let name = command.words.first().map_or("", |word| file_name(word));
-    let mut rest = command
-        .words
-        .iter()
-        .skip(1)
-        .skip_while(|word| word.starts_with('-') && *word != "-m");
+pub(super) fn program(step: &Step) -> &str {
+    let is_other_option = |word: &&String| word.starts_with('-') && *word != "-m";
+    let mut rest = step.words.iter().skip(1).skip_while(is_other_option);
     match (rest.next(), rest.next()) {
-        (Some(option), Some(module)) if name.starts_with("python") && option == "-m" => module,
-        _ => name.trim_end_matches("-serve"),
+        (Some(option), Some(module)) if step.program().starts_with("python") && option == "-m" => {
+            module
+        }
+        _ => step.program().trim_end_matches("-serve"),
     }
 }
 
-fn is_server(command: &Command) -> bool {
-    SERVERS.contains(&program(command))
-        || has_word(command, &["runserver"])
-        || matches!(program(command), "flask" | "fastapi") && has_word(command, &["run"])
-}
-
-fn is_python(command: &Command) -> bool {
-    let name = command.words.first().map_or("", |word| file_name(word));
-    name.starts_with("python") || extension(name) == "py" || PROGRAMS.contains(&name)
+pub(crate) fn is_server(step: &Step) -> bool {
+    SERVERS.contains(&program(step))
+        || step.has_word(&["runserver"])
+        || matches!(program(step), "flask" | "fastapi") && step.has_word(&["run", "dev"])
 }

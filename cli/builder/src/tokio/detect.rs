@@ -3,8 +3,8 @@
 use euston_project::{Adapter, Protocol};
 
 use super::listener;
-use crate::docker;
 use crate::handler::{Build, Handler, Limit, code_warnings, package_warnings};
+use crate::launch::Launch;
 use crate::rust::package::{Binary, Package};
 use crate::tree::{self, Tree, file_name, is_within, join, parent};
 
@@ -97,7 +97,10 @@ struct Program<'a> {
 }
 
 pub(super) fn find(tree: &Tree) -> Option<Handler> {
-    let (packages, docker_words) = (Package::all(tree), docker::builds(tree));
+    let (packages, docker_words) = (
+        Package::all(tree),
+        Launch::read(tree, Adapter::Tokio, "").words(),
+    );
     let (mut programs, files) = (Vec::new(), tree.sources(&["rs"]));
     for package in &packages {
         let binaries = package.tokio_binaries(tree).into_iter();

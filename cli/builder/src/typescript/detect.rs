@@ -2,10 +2,11 @@
 
 use serde_json::Value;
 
-use super::start::Start;
+use super::start::{self, Start};
 use crate::handler::{
     Build, Handler, Limit, NO_WEBSOCKETS, USE_WORKERS, code_warnings, package_warnings, shell_word,
 };
+use crate::launch::Launch;
 use crate::tree::{self, Tree, depth, file_name, is_within, join, parent, setting};
 use euston_project::Adapter;
 
@@ -91,8 +92,8 @@ impl<'a> Package<'a> {
         files.filter_map(read).collect()
     }
 
-    /// The shell command that installs its packages once, and then runs `script`.
-    pub(crate) fn command(&self, tree: &Tree, script: Option<&str>) -> String {
+    /// The shell command that installs its packages once, and then runs its `build` script.
+    pub(crate) fn command(&self, tree: &Tree) -> String {
         // A workspace has one lock file, at its top.
         let has_lock = |name: &str| tree.has(name) || tree.has(&join(self.directory, name));
         let locks = [
@@ -105,10 +106,7 @@ impl<'a> Package<'a> {
             .iter()
             .find(|(lock, _)| has_lock(lock))
             .map_or("npm", |(_, manager)| manager);
-        let mut command = format!("(test -d node_modules || {manager} install)");
-        if let Some(script) = script {
-            command += &format!(" && {manager} run {script}");
-        }
+        let command = format!("(test -d node_modules || {manager} install) && {manager} run build");
         match self.directory {
             "" => command,
             directory => format!(
@@ -116,6 +114,13 @@ impl<'a> Package<'a> {
                 shell_word(&format!("./{directory}"))
             ),
         }
+    }
+
+    /// The command line that runs a script in its directory.
+    pub(super) fn run(&self, script: &str) -> Vec<String> {
+        ["npm", "run", script, "-w", self.directory]
+            .map(str::to_owned)
+            .into()
     }
 
     pub(crate) fn script(&self, name: &str) -> Option<&str> {
@@ -150,17 +155,30 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
         );
         Some((rank, *path, kind))
     });
-    let packages = Package::all(tree);
+    let (packages, launch) = (
+        Package::all(tree),
+        Launch::read(tree, Adapter::Typescript, ""),
+    );
+    let launched = launch
+        .starts()
+        .find_map(|steps| start::server(tree, steps)?.targets.pop());
+    let directory = launched
+        .as_ref()
+        .map_or("", |entry| start::owner(tree, entry));
+    let candidates = candidates.filter(|(_, path, _)| is_within(path, directory));
     let found = candidates.min().map(|(_, path, kind)| (path, kind));
-    let top = packages
-        .first()
-        .filter(|package| package.directory.is_empty());
-    let top = top.and_then(|package| Start::read(tree, package));
-    let (path, kind) = match top {
+    let manifest = join(directory, "package.json");
+    let first = packages
+        .iter()
+        .find(|package| package.directory == directory);
+    let (path, kind) = match first.and_then(|package| Start::read(tree, &launch, package)) {
         Some(Start {
             kind: Some(kind), ..
-        }) => ("package.json", kind),
-        Some(start) if found.is_none() => ("package.json", other_server(&start, &sources)?),
+        }) => (&*manifest, kind),
+        Some(start) if found.is_none() => (
+            &*manifest,
+            other_server(tree, &start, &sources).or(launched.as_ref().map(|_| "Node.js"))?,
+        ),
         _ => found?,
     };
     let package = packages
@@ -173,26 +191,16 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     sources
         .retain(|(own, _)| is_within(own, parent(path)) && (*own == path || !own.ends_with("sx")));
     warnings.extend(code_warnings(CODE, &sources));
-    let start = package.and_then(|package| Start::read(tree, package));
-    let script = package.and_then(|package| package.script("build"));
-    // Without a `start` script, the adapter compiles the source itself.
-    let script = script.filter(|_| start.is_some()).map(|_| "build");
-    let mut before = package.and_then(|package| match package.directory {
-        "" => script.map(|_| BUILD.to_owned()),
-        // The adapter installs only the packages at the top.
-        _ => {
-            let mut commands = workspace_builds(tree, &packages, package, &mut Vec::new());
-            commands.push(package.command(tree, script));
-            Some(commands.join(" && "))
-        }
+    let start = package.and_then(|package| Start::read(tree, &launch, package));
+    let before = package.and_then(|package| match package.directory {
+        // Without a start command, the adapter compiles the source itself.
+        "" => (start.is_some() && package.script("build").is_some()).then(|| BUILD.to_owned()),
+        directory => Some(format!("{BUILD} {}", shell_word(directory))),
     });
     let mut entry = path.to_owned();
-    if let Some((package, start)) = package.zip(start) {
-        entry = join(package.directory, &start.entry);
+    if let Some(start) = start {
+        entry = start.entry;
         warnings.extend(start.warnings);
-        if let Some((command, after)) = before.as_mut().zip(start.after_build) {
-            *command += &format!(" && {after}");
-        }
     }
     Some(Handler {
         kind,
@@ -208,48 +216,31 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     })
 }
 
-/// The commands that build the project's own packages among the dependencies of `package`, in the order of their use.
-fn workspace_builds<'a>(
-    tree: &Tree,
-    all: &[Package<'a>],
-    package: &Package<'a>,
-    visited: &mut Vec<&'a str>,
-) -> Vec<String> {
-    visited.push(package.directory);
-    let mut commands = Vec::new();
-    for other in all {
-        let name = other.json["name"].as_str();
-        if name.is_some_and(|name| package.has(name)) && !visited.contains(&other.directory) {
-            commands.extend(workspace_builds(tree, all, other, visited));
-            if other.script("build").is_some() {
-                commands.push(other.command(tree, Some("build")));
-            }
-        }
-    }
-    commands
-}
-
 /// The package whose `start` script or framework runs the handler.
 pub(crate) fn started<'a>(tree: &'a Tree, handler: &Handler) -> Option<(Package<'a>, Start)> {
     let Build::Adapter { entry, .. } = &handler.build else {
         return None;
     };
-    Package::all(tree).into_iter().find_map(|package| {
-        let start = Start::read(tree, &package)?;
-        (join(package.directory, &start.entry) == *entry).then_some((package, start))
+    let launch = Launch::read(tree, Adapter::Typescript, "");
+    let mut packages = Package::all(tree);
+    packages.retain(|package| is_within(entry, package.directory));
+    packages.into_iter().find_map(|package| {
+        let start = Start::read(tree, &launch, &package)?;
+        (start.entry == *entry).then_some((package, start))
     })
 }
 
 /// The kind of a server whose code creates no known application.
-fn other_server(start: &Start, sources: &[(&str, &str)]) -> Option<&'static str> {
-    if start.args.iter().any(|word| word == "fastify") {
+fn other_server(tree: &Tree, start: &Start, sources: &[(&str, &str)]) -> Option<&'static str> {
+    let server = start::server(tree, &start.steps);
+    if server.is_some_and(|server| server.args.iter().any(|word| word == "fastify")) {
         return Some("Fastify");
     }
     tree::find(sources, &["createServer("]).map(|_| "Node.js")
 }
 
-/// The adapter's installer follows the lock file, and notices when that changes.
-const BUILD: &str = "node .euston/typescript/install.mjs && npm run build";
+/// It installs the packages, and builds those of the workspace that a package needs, and then that one.
+const BUILD: &str = "node .euston/typescript/run-build.mjs";
 const FETCH: &str = "a fetch handler";
 
 /// The kind of application that a file creates.

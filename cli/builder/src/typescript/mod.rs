@@ -1,7 +1,9 @@
 //! TypeScript and JavaScript.
 
+pub(crate) mod commands;
 pub(crate) mod detect;
-mod start;
+mod frameworks;
+pub(crate) mod start;
 
 use crate::language::{EmbeddedAdapter, Language, template};
 use crate::toolchain::{Missing, Probe, version};

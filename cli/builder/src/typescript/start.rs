@@ -1,8 +1,9 @@
-//! Finds what a package's server runs: from its framework's settings, or from its `start` script.
+//! Finds what a package's server runs: from its framework's settings, the project's start command, or its `start` script.
 
 use super::detect::Package;
-use crate::shell::{self, Command};
-use crate::tree::{self, Tree, extension, join, setting};
+use super::frameworks;
+use crate::launch::{Launch, Server, Step};
+use crate::tree::{Tree, extension, file_name, is_within, join, setting};
 
 /// Programs whose first operand is a script, and their subcommands.
 const RUNNERS: &[&str] = &[
@@ -14,213 +15,238 @@ const RUNNERS: &[&str] = &[
     "bun",
     "pm2",
     "pm2-runtime",
+    "pm2-docker",
+    "forever",
 ];
 const SUBCOMMANDS: &[&str] = &["watch", "run", "start"];
 const PRELOADS: &[&str] = &["-r", "--require", "--import"];
 /// Other options of the runners that take a value.
-const WITH_VALUE: &[&str] = &["--env-file", "--loader", "--watch-path", "-P", "--project"];
+const WITH_VALUE: &[&str] = &[
+    "--env-file",
+    "--loader",
+    "--watch-path",
+    "-P",
+    "--project",
+    "-i",
+    "--instances",
+    "--name",
+];
+/// Options of Node.js that change nothing in a pod. One that ends with `-` is a prefix.
+const IMPLIED: &[&str] = &[
+    "--enable-source-maps",
+    "--experimental-",
+    "--no-warnings",
+    "--no-deprecation",
+    "--trace-",
+    "--watch",
+];
 /// Commands of packages that serve the script among their operands.
 const SERVERS: &[&str] = &["react-router-serve", "remix-serve", "fastify"];
-const SCRIPT_DEPTH_MAX: usize = 3;
-const COMMANDS_MAX: usize = 16;
+/// Commands of frameworks for which the entry stands.
+const FRAMEWORKS: &[&str] = &["next", "nuxt", "nuxi", "vite", "astro", "nest"];
 
-/// Its paths start at the package.
+/// Its paths start at the project.
 #[derive(Debug, Default)]
 pub(crate) struct Start {
     /// A framework that generates the server.
     pub(crate) kind: Option<&'static str>,
     pub(crate) entry: String,
-    /// The command line, unless that only runs the entry.
+    /// The command line that the framework needs.
     pub(crate) args: Vec<String>,
     /// The part of the build's output that is meant for browsers.
     pub(crate) client: Option<String>,
-    /// A shell command that completes the output of the `build` script.
-    pub(crate) after_build: Option<&'static str>,
+    /// The commands of the package's script, unless a Procfile or Dockerfile starts the server.
+    pub(crate) steps: Vec<Step>,
     pub(crate) warnings: Vec<String>,
 }
 
 impl Start {
-    pub(crate) fn read(tree: &Tree, package: &Package<'_>) -> Option<Self> {
-        let mut scripts = ["start", "start:prod"].into_iter();
-        let scripted = scripts.find_map(|name| from_script(tree, package, name));
-        let generated = next(tree, package).or_else(|| generated(tree, package));
-        match (generated, scripted) {
-            (Some(mut start), Some(scripted)) if start.entry == scripted.entry => {
-                start.args = scripted.args;
-                start.warnings.extend(scripted.warnings);
-                Some(start)
-            }
+    pub(crate) fn read(tree: &Tree, launch: &Launch, package: &Package<'_>) -> Option<Self> {
+        let entry_of = |steps: &[Step]| server(tree, steps)?.targets.pop();
+        let is_own = |entry: &String| owner(tree, entry) == package.directory;
+        let launched = launch
+            .starts()
+            .find_map(|steps| entry_of(steps).filter(is_own));
+        let scripts = ["start", "start:prod"]
+            .map(|name| launch.package_script(tree, package.directory, name));
+        let scripted = scripts
+            .iter()
+            .find_map(|steps| Some((entry_of(steps)?, steps)));
+        let (entry, steps) = match (launched, scripted) {
+            (Some(entry), _) => (Some(entry), Vec::new()),
+            (None, Some((entry, steps))) => (Some(entry), steps.clone()),
+            (None, None) => (None, scripts[0].clone()),
+        };
+        let Some(generated) = frameworks::server(tree, package) else {
+            return Some(Self {
+                entry: entry?,
+                steps,
+                ..Self::default()
+            });
+        };
+        let kind = Some(generated.kind);
+        // These builds write no other server.
+        let is_other = |entry: &String| {
+            *entry != generated.entry
+                && (tree.has(entry) || !["Next.js", "Nuxt"].contains(&generated.kind))
+        };
+        Some(match entry.filter(is_other) {
             // The project's own server may protect the client's files.
-            (Some(Self { kind, .. }), Some(scripted)) => Some(Self { kind, ..scripted }),
-            (start, scripted) => start.or(scripted),
-        }
+            Some(entry) => Self {
+                kind,
+                entry,
+                steps,
+                ..Self::default()
+            },
+            None => Self {
+                kind,
+                entry: generated.entry,
+                args: generated.args,
+                client: generated.client,
+                steps,
+                warnings: generated.warnings,
+            },
+        })
     }
 }
 
-/// Next.js serves its own files, because its `proxy.ts` may protect them.
-fn next(tree: &Tree, package: &Package<'_>) -> Option<Start> {
-    package.script("build")?;
-    let mut files = tree.named(|name| name.starts_with("next.config."));
-    files.retain(|(path, _)| tree::parent(path) == package.directory);
-    tree::find(&files, &["\"standalone\"", "'standalone'"])?;
-    // The server has another path in a workspace, and with these settings.
-    let is_plain = package.directory.is_empty()
-        && tree::find(&files, &["distDir", "outputFileTracingRoot"]).is_none();
-    is_plain.then(|| Start {
-        kind: Some("Next.js"),
-        entry: ".next/standalone/server.js".to_owned(),
-        after_build: Some(
-            "cp -R .next/static .next/standalone/.next && (test ! -d public || cp -R public .next/standalone)",
-        ),
-        warnings: vec![
-            "next: its edge runtime and its image optimisation do not run; use proxy.ts instead of middleware.ts, and set `images.unoptimized`".to_owned(),
-        ],
-        ..Start::default()
-    })
+/// The directory of the package that has a file.
+pub(super) fn owner<'a>(tree: &Tree, path: &'a str) -> &'a str {
+    let mut directories = path.rmatch_indices('/').map(|(end, _)| &path[..end]);
+    directories
+        .find(|directory| tree.has(&join(directory, "package.json")))
+        .unwrap_or_default()
 }
 
-fn generated(tree: &Tree, package: &Package<'_>) -> Option<Start> {
-    package.script("build")?;
-    let mut files = tree.named(|name| {
-        let tool = name.split_once(".config.").map(|(tool, _)| tool);
-        matches!(tool, Some("astro" | "svelte" | "vite" | "react-router"))
-    });
-    files.retain(|(path, _)| tree::parent(path) == package.directory);
-    let has = |part| tree::find(&files, &[part]).is_some();
-    let text = String::from_iter(files.iter().map(|(_, text)| format!("{text}\n")));
-    let output = |key, default| setting(&text, key).unwrap_or(default);
-
-    let mut start = Start::default();
-    let (kind, directory, entry) = if has("@astrojs/node") {
-        ("Astro", output("outDir", "dist"), "server/entry.mjs")
-    } else if has("@sveltejs/adapter-node") {
-        start.warnings.push("@sveltejs/adapter-node: it assumes HTTPS, and refuses forms from any other origin; see its manual for plain HTTP".to_owned());
-        ("SvelteKit", output("out", "build"), "index.js")
-    } else if package.has("@react-router/serve") && !has("ssr: false") {
-        let directory = output("buildDirectory", "build");
-        let server = join(directory, "server/index.js");
-        start.args = vec!["react-router-serve".to_owned(), server];
-        ("React Router", directory, "server/index.js")
-    } else {
-        return None;
-    };
-    // With these settings, only the server knows where the files and their URLs are.
-    let is_plain = !["base:", "basename:", "client:"].into_iter().any(has);
-    Some(Start {
-        kind: Some(kind),
-        entry: join(directory, entry),
-        client: is_plain.then(|| join(directory, "client")),
-        ..start
-    })
-}
-
-/// The commands of a script, of its `pre` script and of the scripts that they run, except `build`.
-fn expand(package: &Package<'_>, name: &str, depth: usize) -> Vec<Command> {
-    let texts = [package.script(&format!("pre{name}")), package.script(name)];
-    let commands = texts.into_iter().flatten().flat_map(shell::commands);
-    let inner = |command: Command| {
-        let words = Vec::from_iter(command.words.iter().map(String::as_str));
-        match words[..] {
-            ["npm" | "pnpm" | "yarn", "run", name] | ["npm" | "pnpm" | "yarn", name]
-                if package.script(name).is_some() && depth < SCRIPT_DEPTH_MAX =>
-            {
-                match name {
-                    "build" => Vec::new(),
-                    _ => expand(package, name, depth + 1),
-                }
-            }
-            _ if package.script("build") == Some(words.join(" ").as_str()) => Vec::new(),
-            _ => vec![command],
+/// The last command that runs a script in the foreground, or a framework's server.
+pub(crate) fn server(tree: &Tree, steps: &[Step]) -> Option<Server> {
+    let mut order = Vec::from_iter(steps.iter().enumerate().rev());
+    order.sort_by_key(|(_, step)| step.is_background);
+    order.into_iter().find_map(|(index, step)| {
+        let is_framework = FRAMEWORKS.contains(&step.program()) && step.has_word(&["start", "preview"]);
+        let mut server = if is_framework { Server::default() } else { read(tree, step)? };
+        if !server.args.is_empty() {
+            server.args = super::commands::placed(tree, step, server.args.clone()).unwrap_or_else(|reason| {
+                server.warnings.push(format!("{}: the server's arguments are left out, because {reason}; set them with `args`", step.place));
+                Vec::new()
+            });
         }
-    };
-    commands.take(COMMANDS_MAX).flat_map(inner).collect()
+        Some(Server { index, port: step.port(), ..server })
+    })
 }
 
-fn from_script(tree: &Tree, package: &Package<'_>, name: &str) -> Option<Start> {
-    let mut commands = expand(package, name, 0);
-    let mut found = commands.iter().enumerate().rev();
-    let (index, mut start) =
-        found.find_map(|(index, one)| Some((index, from_words(tree, package, &one.words)?)))?;
-    let place = join(package.directory, "package.json");
-    if (commands.remove(index).needs_shell || !package.directory.is_empty())
-        && !std::mem::take(&mut start.args).is_empty()
-    {
-        start.warnings.push(format!(
-            "{place}: the options and variables of its `{name}` script are left out; set them with `args` and [env]"
-        ));
-    }
-    start.warnings.extend(commands.iter().map(|command| {
-        format!(
-            "{place}: {:?} of its `{name}` script does not run; if it is needed, set it as `command` under [build] or [release]",
-            command.words.join(" ")
-        )
-    }));
-    Some(start)
-}
-
-fn from_words(tree: &Tree, package: &Package<'_>, words: &[String]) -> Option<Start> {
-    let mut words = words.iter().map(String::as_str).peekable();
-    let is_prefix = |word: &&str| word.contains('=') || ["cross-env", "env", "npx"].contains(word);
-    let mut args = Vec::from_iter(std::iter::from_fn(|| words.next_if(is_prefix)));
-    args.retain(|word| word.contains('=') && *word != "NODE_ENV=production");
-    let program = words.next()?;
+/// The script that a command runs, with the command line that does the same in a pod.
+pub(super) fn read(tree: &Tree, step: &Step) -> Option<Server> {
+    let (program, local) = (step.program(), step.local_words(tree));
+    let mut words = step.words.iter().zip(&local).skip(1).peekable();
+    let (mut server, mut args, mut lost) = (Server::default(), Vec::new(), Vec::new());
     let entry;
     if SERVERS.contains(&program) {
-        let is_script = |word: &&str| matches!(extension(word), "js" | "mjs" | "cjs" | "ts");
-        entry = locate(tree, package, words.clone().rfind(is_script)?)?;
+        let is_script = |word: &&String| matches!(extension(word), "js" | "mjs" | "cjs" | "ts");
+        entry = locate(tree, step, step.words.iter().rfind(is_script)?)?;
         args.push(program);
     } else if RUNNERS.contains(&program) {
-        words.next_if(|word| program != "node" && SUBCOMMANDS.contains(word));
+        words.next_if(|(word, _)| program != "node" && SUBCOMMANDS.contains(&word.as_str()));
         args.push("node");
-        while let Some(option) = words.next_if(|word| word.starts_with('-')) {
-            let has_value = PRELOADS.contains(&option)
-                || WITH_VALUE.contains(&option)
-                || program == "nodemon" && !option.contains('=');
-            let value = words.next_if(|_| has_value);
-            if PRELOADS.contains(&option.split('=').next()?) {
-                args.extend([option].into_iter().chain(value));
+        while let Some((_, option)) = words.next_if(|(word, _)| word.starts_with('-')) {
+            let name = option.split('=').next()?;
+            let has_value = name == option
+                && (PRELOADS.contains(&name) || WITH_VALUE.contains(&name) || program == "nodemon");
+            let value = words
+                .next_if(|_| has_value)
+                .map(|(_, value)| value.as_str());
+            if ["-e", "-p", "--eval", "--print"].contains(&name) && program == "node" {
+                return None;
+            } else if PRELOADS.contains(&name) {
+                args.extend([option.as_str()].into_iter().chain(value));
+            } else if program == "node" && !IMPLIED.iter().any(|one| name.starts_with(one)) {
+                lost.push(name.escape_debug().to_string());
             }
         }
-        let operand = words.next()?;
-        let listed = setting(tree.text(&join(package.directory, operand)), "script");
-        let listed = listed.filter(|_| operand.contains("ecosystem."));
-        entry = locate(tree, package, listed.unwrap_or(operand))?;
+        let (operand, _) = words.next()?;
+        let is_pm2 = program.starts_with("pm2");
+        let settings = step
+            .path(operand)
+            .filter(|path| is_pm2 && is_pm2_file(path));
+        let text = settings.as_ref().map_or("", |path| tree.text(path));
+        entry = locate(tree, step, setting(text, "script").unwrap_or(operand))?;
         args.push(&entry);
-        if program.starts_with("pm2") {
-            words.find(|word| *word == "--");
+        if is_pm2 {
+            read_pm2(step, settings.as_deref(), text, &mut server);
+            words.find(|(word, _)| *word == "--");
         }
     } else {
         return None;
     }
-    args.extend(words);
-    if args == ["node", entry.as_str()] {
-        args.clear();
+    args.extend(words.map(|(_, word)| word.as_str()));
+    if args != ["node", entry.as_str()] {
+        server.args = args.into_iter().map(str::to_owned).collect();
     }
-    let args = Vec::from_iter(args.into_iter().map(str::to_owned));
-    Some(Start {
-        entry,
-        args,
-        ..Start::default()
-    })
+    if !lost.is_empty() {
+        let (place, lost) = (&step.place, lost.join(", "));
+        server.warnings.push(format!("{place}: these options of Node.js are not taken over: {lost}. See `memory` under [limits], and `env-files`"));
+    }
+    server.targets.push(entry);
+    Some(server)
+}
+
+fn is_pm2_file(path: &str) -> bool {
+    path.contains("ecosystem.")
+        || path.contains(".config.")
+        || ["json", "yml", "yaml"].contains(&extension(path))
+}
+
+fn read_pm2(step: &Step, path: Option<&str>, text: &str, server: &mut Server) {
+    let listed = text.split_once("instances").map(|(_, rest)| {
+        let rest = rest.trim_start_matches(['"', '\'', ':', ' ']);
+        rest.split(['"', '\'', ',', '\n', '}'])
+            .next()
+            .unwrap_or_default()
+            .trim()
+    });
+    if let Some(count) = step.option(&["-i", "--instances"]).or(listed) {
+        server.workers = count.parse().ok().filter(|count| *count > 0);
+        let warning = || {
+            format!(
+                "{}: the number of instances depends on the machine; set `workers` under [sandbox]",
+                step.place
+            )
+        };
+        server
+            .warnings
+            .extend(server.workers.is_none().then(warning));
+    }
+    if let Some(path) = path.filter(|_| {
+        text.contains("env") || text.contains("args") || text.matches("script").count() > 1
+    }) {
+        server.warnings.push(format!("{path}: only its first script and its instances are taken over; set its variables under [env], its arguments as `args`, and further applications under [[workers]]"));
+    }
 }
 
 /// The file that Node.js runs for an operand. The build may not have written it yet.
-fn locate(tree: &Tree, package: &Package<'_>, operand: &str) -> Option<String> {
-    let path = match join("", operand) {
-        path if path.is_empty() => join("", package.json["main"].as_str().unwrap_or("index.js")),
-        path => path,
+fn locate(tree: &Tree, step: &Step, operand: &str) -> Option<String> {
+    let mut path = step.path(operand)?;
+    let manifest = |directory: &str| {
+        serde_json::from_str::<serde_json::Value>(tree.text(&join(directory, "package.json"))).ok()
     };
-    let candidates = ["", ".js", ".ts", "/index.js", "/index.ts"].map(|end| format!("{path}{end}"));
-    let exists = |path: &String| tree.has(&join(package.directory, path));
-    let found = candidates.into_iter().find(exists).or_else(|| {
-        package.script("build")?;
-        Some(
-            match (extension(tree::file_name(&path)), path.contains('/')) {
-                ("", true) => format!("{path}.js"),
-                ("", false) => format!("{path}/index.js"),
-                _ => path,
-            },
-        )
-    })?;
-    (extension(&found) != "json" && !found.starts_with("node_modules/")).then_some(found)
+    if let Some(manifest) = manifest(&path) {
+        path = join(&path, manifest["main"].as_str().unwrap_or("index.js"));
+    }
+    let candidates =
+        ["", ".js", ".ts", "/index.js", "/index.ts"].map(|end| join("", &format!("{path}{end}")));
+    let found = candidates
+        .into_iter()
+        .find(|path| tree.has(path))
+        .or_else(|| {
+            let directory = owner(tree, &path);
+            manifest(directory)?["scripts"].get("build")?;
+            let is_top = crate::tree::parent(&path) == directory;
+            Some(match (extension(file_name(&path)), is_top) {
+                ("", false) => format!("{path}.js"),
+                ("", true) => format!("{path}/index.js"),
+                _ => path.clone(),
+            })
+        })?;
+    (extension(&found) != "json" && !is_within(&found, "node_modules") && !is_within(&found, ".."))
+        .then_some(found)
 }

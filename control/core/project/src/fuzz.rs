@@ -89,9 +89,16 @@ pub fn dockerfile(data: &[u8]) {
     let directories = ["", "a", "web"].map(|path| (path.to_owned(), Entry::Directory));
     let files = ["a/a", "a/é", "é", "shop.yaml"].map(|path| (path.to_owned(), Entry::File));
     let entries = directories.into_iter().chain(files).collect();
-    let (file, programs) = crate::dockerfile::read(&text, &entries).unwrap_or_default();
+    let (file, details) = crate::dockerfile::read(&text, &entries).unwrap_or_default();
     let lines = 1..=text.split('\n').count();
-    for program in programs {
+    assert!(details.steps.keys().all(|line| lines.contains(line)));
+    assert!(
+        details
+            .volumes
+            .iter()
+            .all(|(_, path)| path.starts_with('/'))
+    );
+    for program in details.programs {
         assert!(lines.contains(&program.line) && entries.contains_key(&program.package));
         assert!(program.path.is_none_or(|path| path.starts_with('/')));
     }

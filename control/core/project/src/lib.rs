@@ -37,14 +37,15 @@ pub mod internal {
     use std::collections::BTreeMap;
 
     use crate::Invalid;
+    pub use crate::dockerfile::details::{BuildStep, Definition, Details, Product};
     pub use crate::dockerfile::go_build::GoProgram;
     use crate::dockerfile::{self, Dockerfile, Entry};
 
-    /// As [`Dockerfile::parse`], with the Go programs that the file builds.
+    /// As [`Dockerfile::parse`], with the details that `euston init` needs.
     pub fn read_dockerfile(
         text: &str,
         entries: &BTreeMap<String, Entry>,
-    ) -> Result<(Dockerfile, Vec<GoProgram>), Invalid> {
+    ) -> Result<(Dockerfile, Details), Invalid> {
         dockerfile::read(text, entries)
     }
 }

@@ -165,6 +165,7 @@ fn the_builder_imports_only_lower_layers() {
             &["tokio"],
             &["go", "python", "rust", "typescript"],
             &["language"],
+            &["credentials", "launch"],
             &["docker", "handler"],
             &["cache", "shell", "toolchain", "tree"],
         ],

@@ -161,7 +161,7 @@ mod tests {
             ["main.go", "cmd/web/main.go", "cmd/cli/main.go"].map(|path| (path, Entry::File));
         let entries = directories.into_iter().chain(files);
         let entries = BTreeMap::from_iter(entries.map(|(path, entry)| (path.to_owned(), entry)));
-        let (_, programs) = read(text, &entries).unwrap();
+        let programs = read(text, &entries).unwrap().1.programs;
         let programs = programs.iter().map(|one| {
             let path = one.path.as_deref().unwrap_or("-");
             format!("./{} {path} {:?} {:?}", one.package, one.flags, one.unknown)

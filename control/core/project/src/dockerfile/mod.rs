@@ -2,6 +2,7 @@
 //!
 //! Follows <https://docs.docker.com/reference/dockerfile/>. A base image is assumed to set no entrypoint or working directory.
 
+pub(crate) mod details;
 pub(crate) mod go_build;
 mod programs;
 mod stage;
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 
 use parse_dockerfile::{Command, Instruction};
 
+use self::details::Details;
 use self::go_build::GoProgram;
 use self::stage::{Context, Stage};
 use crate::image::ImageConfig;
@@ -58,9 +60,9 @@ pub struct Dockerfile {
 
 /// The parser rejects `ENTRYPOINT []`, which means the same as one empty word.
 fn fill_empty_entrypoint(line: &str) -> &str {
-    match String::from_iter(line.split_whitespace()).eq_ignore_ascii_case("entrypoint[]") {
-        true => r#"ENTRYPOINT [""]"#,
-        false => line,
+    match &*String::from_iter(line.split_whitespace()).to_ascii_lowercase() {
+        "entrypoint[]" => r#"ENTRYPOINT [""]"#,
+        _ => line,
     }
 }
 
@@ -74,13 +76,17 @@ impl Dockerfile {
     }
 }
 
-/// Also returns the Go programs that it builds: first those of the image, and then the others without their paths.
 pub(crate) fn read(
     text: &str,
     entries: &BTreeMap<String, Entry>,
-) -> Result<(Dockerfile, Vec<GoProgram>), Invalid> {
+) -> Result<(Dockerfile, Details), Invalid> {
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-    let text = Vec::from_iter(text.split('\n').map(fill_empty_entrypoint)).join("\n");
+    let text = Vec::from_iter(
+        text.split('\n')
+            .map(str::trim_end)
+            .map(fill_empty_entrypoint),
+    )
+    .join("\n");
     let parsed = parse_dockerfile::parse(&text).map_err(|error| Invalid {
         line: error.line().max(1),
         message: "it cannot be parsed".to_owned(),
@@ -132,11 +138,15 @@ pub(crate) fn read(
             });
         }
     }
+    let (dockerfile, details) = stage.finish();
     Ok((
         Dockerfile {
             run_words,
-            ..stage.finish()
+            ..dockerfile
         },
-        programs,
+        Details {
+            programs,
+            ..details
+        },
     ))
 }

@@ -1,35 +1,38 @@
 //! The effect of each instruction on a build stage.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use parse_dockerfile::{Flag, FromInstruction, HealthcheckArguments, Instruction, Keyword, Source};
+use parse_dockerfile::{
+    Flag, FromInstruction, HealthcheckArguments, Instruction, JsonOrStringArray, Keyword,
+    RunInstruction, Source,
+};
 
+use super::details::{BuildStep, Definition, Details, Product};
 use super::go_build::{self, GoProgram};
 use super::programs::{self, PROGRAMS_MAX};
-use super::start::{Start, file_name, is_wrapper};
+use super::start::{self, Start, file_name};
 use super::words::{self, Variables};
 use super::{Copied, Dockerfile, Entry, wildcard};
-use crate::image::{ImageConfig, names_program, resolve};
+use crate::image::{ImageConfig, resolve};
 use crate::values;
 
-/// Programs that start the service in turn.
-const LAUNCHERS: &[&str] = &[
-    "env",
-    "dockerize",
-    "supervisord",
-    "go",
-    "cargo",
-    "air",
-    "dlv",
-    "make",
-];
 /// Containers have these files already, or no use for them.
 const SYSTEM_FILES: &[&str] = &[
     "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/ssl/certs",
     "/usr/share/zoneinfo",
     "/etc/passwd",
     "/etc/group",
+];
+/// The usual directories that a build writes.
+const OUTPUTS: &[&str] = &[
+    "dist",
+    "build",
+    "out",
+    ".output",
+    "standalone",
+    "node_modules",
 ];
 /// Further variables count as unknown, which bounds the memory of a stage.
 const VARIABLES_MAX: usize = 500;
@@ -63,8 +66,10 @@ struct Transfer {
     line: usize,
     /// In the context; `None` if a build step or another image provides it.
     source: Option<String>,
+    /// As [`Product::source`].
+    expected: Option<String>,
     destination: String,
-    is_from_stage: bool,
+    is_foreign: bool,
     is_match: bool,
 }
 
@@ -73,8 +78,6 @@ pub(super) struct Stage {
     name: String,
     /// Of `ARG` and `ENV`.
     variables: Variables,
-    /// The names that `ENV` has set.
-    env: BTreeSet<String>,
     working_dir: Option<String>,
     entrypoint: Option<Start>,
     cmd: Option<Start>,
@@ -82,7 +85,8 @@ pub(super) struct Stage {
     ports: Vec<u16>,
     transfers: Vec<Transfer>,
     pub(super) programs: Vec<GoProgram>,
-    first_run: Option<usize>,
+    /// Without its programs and products.
+    details: Details,
     warnings: Vec<(usize, String)>,
 }
 
@@ -90,11 +94,16 @@ impl Stage {
     pub(super) fn new(from: &FromInstruction, context: &Context) -> Self {
         let base = context.globals.expand(&from.image.value, context);
         let base = base.and_then(|name| context.stage(&name)).cloned();
+        let base = base.unwrap_or_else(|| {
+            let mut stage = Self::default();
+            stage.details.base = from.image.value.to_string();
+            stage
+        });
         let name = from.as_.as_ref().map(|(_, name)| name.value.to_string());
         Self {
             name: name.unwrap_or_default(),
             has_own_cmd: false,
-            ..base.unwrap_or_default()
+            ..base
         }
     }
 
@@ -135,22 +144,79 @@ impl Stage {
             }
             Instruction::Entrypoint(one) => {
                 let start = Start::new(line(&one.entrypoint), &one.arguments, context.escape);
-                self.entrypoint = (!start.is_empty()).then_some(start);
+                self.entrypoint = (!start.words.is_empty()).then_some(start);
                 self.cmd = self.cmd.take().filter(|_| self.has_own_cmd);
             }
             Instruction::Copy(one) => self.copy(line(&one.copy), &one.options, &one.src, &one.dest.value, context),
             Instruction::Add(one) if one.src.iter().any(is_archive) => self.warn(line(&one.add), "archives are not unpacked; list their content under [files]"),
             Instruction::Add(one) => self.copy(line(&one.add), &one.options, &one.src, &one.dest.value, context),
-            Instruction::Run(one) => self.first_run = self.first_run.or(Some(line(&one.run))),
-            Instruction::Volume(one) => self.warn(line(&one.volume), "files here are lost with the pod; name a PersistentVolumeClaim under [volumes]"),
+            Instruction::Run(one) => self.run(one, context),
+            Instruction::Volume(one) => self.add_volumes(line(&one.volume), &one.arguments, context),
+            Instruction::User(one) => {
+                let is_root = matches!(one.arguments.value.split(':').next(), Some("root" | "0"));
+                self.details.user_line = (!is_root).then(|| line(&one.user));
+            }
             Instruction::Healthcheck(one) if matches!(one.arguments, HealthcheckArguments::Cmd { .. }) => {
                 self.warn(line(&one.healthcheck), "HEALTHCHECK does not run, as in Kubernetes; a pod is ready when its port accepts connections");
             }
             Instruction::Stopsignal(one) if !["SIGTERM", "15"].contains(&&*one.arguments.value) => {
                 self.warn(line(&one.stopsignal), "the stop signal is always SIGTERM");
             }
-            // A sandbox has no users, and labels do not affect a container.
+            // Labels do not affect a container, and `ONBUILD` concerns other images.
             _ => {}
+        }
+    }
+
+    fn run(&mut self, run: &RunInstruction, context: &Context) {
+        let mounts = run.options.iter().filter_map(|flag| flag.value.as_ref());
+        for option in mounts.flat_map(|mount| mount.value.split(',')) {
+            if let Some(stage) = option
+                .strip_prefix("from=")
+                .and_then(|name| context.stage(name))
+            {
+                self.depend_on(stage);
+            }
+        }
+        let step = BuildStep {
+            words: start::words(&run.arguments, &run.here_docs, context.escape),
+            directory: self.expected(&self.absolute(".")).unwrap_or_default(),
+            is_final: true,
+        };
+        self.details.steps.insert(context.line(&run.run), step);
+    }
+
+    fn depend_on(&mut self, other: &Self) {
+        for (line, step) in &other.details.steps {
+            let earlier = || BuildStep {
+                is_final: false,
+                ..step.clone()
+            };
+            self.details.steps.entry(*line).or_insert_with(earlier);
+        }
+        for (name, definition) in other
+            .details
+            .build_variables
+            .iter()
+            .chain(&other.details.variables)
+        {
+            if self.details.build_variables.len() < VARIABLES_MAX {
+                self.details
+                    .build_variables
+                    .insert(name.clone(), definition.clone());
+            }
+        }
+    }
+
+    fn add_volumes(&mut self, line: usize, paths: &JsonOrStringArray<'_, 1>, context: &Context) {
+        let paths = match paths {
+            JsonOrStringArray::Json(list) => &list.value,
+            JsonOrStringArray::String(list) => list,
+        };
+        for path in paths {
+            match self.expand(&path.value, context) {
+                Some(path) => self.details.volumes.push((line, self.absolute(&path))),
+                None => self.warn(line, "this volume's path depends on the build; name it with a PersistentVolumeClaim under [volumes]"),
+            }
         }
     }
 
@@ -172,7 +238,7 @@ impl Stage {
                 Some((name, value)) => (name, Some(self.expand(value, context))),
                 None => (word, context.globals.variables.get(word).cloned()),
             };
-            if let Some(value) = value.filter(|_| !self.env.contains(name)) {
+            if let Some(value) = value.filter(|_| !self.details.variables.contains_key(name)) {
                 let has_room = self.variables.len() < VARIABLES_MAX;
                 self.variables
                     .insert(name.to_owned(), value.filter(|_| has_room));
@@ -194,14 +260,10 @@ impl Stage {
         for ((name, _), value) in pairs.into_iter().zip(values) {
             let is_plain = values::env(name, "").is_ok() && !name.contains(['$', '"', '\'']);
             let value = value.filter(|_| is_plain && self.variables.len() < VARIABLES_MAX);
-            if value.is_none() && name != "PATH" {
-                self.warn(
-                    line,
-                    format!("the value of {name:?} depends on the build; set it under [image.env]"),
-                );
-            }
-            self.variables.insert(name.to_owned(), value);
-            self.env.insert(name.to_owned());
+            self.variables.insert(name.to_owned(), value.clone());
+            self.details
+                .variables
+                .insert(name.to_owned(), Definition { line, value });
         }
     }
 
@@ -215,6 +277,19 @@ impl Stage {
     ) {
         let flag = |name| flags.iter().find(|flag| flag.name.value == name);
         let from = flag("from").and_then(|flag| flag.value.as_ref());
+        let from = from.map(|name| {
+            context
+                .globals
+                .expand(&name.value, context)
+                .unwrap_or_default()
+        });
+        let stage = from
+            .as_ref()
+            .filter(|name| !name.is_empty())
+            .and_then(|name| context.stage(name));
+        if let Some(stage) = stage {
+            self.depend_on(stage);
+        }
         let is_plain = flag("exclude").or(flag("parents")).is_none();
         let target = self.expand(target, context).filter(|_| is_plain);
         for source in sources {
@@ -232,7 +307,6 @@ impl Stage {
             if from.is_some() && SYSTEM_FILES.contains(&path.as_str()) {
                 continue;
             }
-            let stage = from.and_then(|name| context.stage(&name.value));
             let is_match = wildcard::is_pattern(&path) && self.transfers.len() < TRANSFERS_MAX;
             let matches = match from {
                 _ if !is_match => None,
@@ -258,16 +332,24 @@ impl Stage {
                     Some(_) => stage.and_then(|stage| stage.origin(&path, context)),
                     None => Some(path[1..].to_owned()),
                 };
-                let entry = source.as_ref().and_then(|path| context.entries.get(path));
-                let destination = match is_directory && entry != Some(&Entry::Directory) {
-                    true => resolve(&directory, file_name(&path)),
-                    false => directory.clone(),
+                let expected = match stage {
+                    Some(stage) => stage.expected(&path),
+                    None => source.clone(),
                 };
+                let entry = source.as_ref().and_then(|path| context.entries.get(path));
+                // A build's output without an extension may be a program, or a directory.
+                let is_output = entry.is_none() && OUTPUTS.contains(&file_name(&path));
+                let destination =
+                    match is_directory && !is_output && entry != Some(&Entry::Directory) {
+                        true => resolve(&directory, file_name(&path)),
+                        false => directory.clone(),
+                    };
                 self.transfers.push(Transfer {
                     line,
                     source: entry.and(source),
+                    expected,
                     destination,
-                    is_from_stage: from.is_some(),
+                    is_foreign: from.is_some() && stage.is_none(),
                     is_match,
                 });
             }
@@ -317,73 +399,88 @@ impl Stage {
         None
     }
 
-    /// `None` unless the command line starts the built program directly.
-    fn command_line(&self) -> Option<(Vec<String>, Vec<String>)> {
-        let words = |start: Option<&Start>| start.map_or(Some(Vec::new()), |one| one.words.clone());
-        let cmd = match (&self.entrypoint, &self.cmd) {
-            (Some(entrypoint), _) if entrypoint.is_shell => None,
-            (Some(_), Some(cmd)) if cmd.is_shell => return None,
-            (_, cmd) => cmd.as_ref(),
+    /// Where `path` of this stage would be in the context, whether or not that has it.
+    fn expected(&self, path: &str) -> Option<String> {
+        let below = |source: &str, directory: &Path| {
+            let rest = Path::new(path).strip_prefix(directory).ok()?.to_str()?;
+            Some(resolve(source, rest)[1..].to_owned())
         };
-        let (entrypoint, cmd) = (words(self.entrypoint.as_ref())?, words(cmd)?);
-        let word = entrypoint.first().or(cmd.first())?;
-        let name = file_name(word);
-        let is_script = name.ends_with(".sh")
-            || self.transfers.iter().any(|one| {
-                !one.is_from_stage && one.source.is_some() && file_name(&one.destination) == name
-            });
-        (names_program(word) && !is_script && !is_wrapper(word) && !LAUNCHERS.contains(&name))
-            .then_some((entrypoint, cmd))
+        let known = || {
+            self.transfers.iter().rev().filter_map(|one| {
+                Some((
+                    one.source.as_ref().or(one.expected.as_ref())?,
+                    Path::new(&one.destination),
+                ))
+            })
+        };
+        let working_dir = self.absolute(".");
+        // A manifest shows which directory of the context the working directory stands for.
+        let beside = known().find(|(source, destination)| {
+            destination.parent() == Some(Path::new(&working_dir))
+                && file_name(source) == "package.json"
+        });
+        let root = beside.and_then(|(source, _)| Path::new(source).parent()?.to_str());
+        let copied = known().find_map(|(source, destination)| below(source, destination));
+        copied.or_else(|| {
+            below(
+                root.unwrap_or_default(),
+                Path::new(self.working_dir.as_ref()?),
+            )
+        })
     }
 
-    pub(super) fn finish(mut self) -> Dockerfile {
-        let command_line = self.command_line();
-        if let (None, Some(start)) = (
-            &command_line,
-            self.entrypoint.as_ref().or(self.cmd.as_ref()),
-        ) {
-            self.warn(start.line, "no shell, script or launcher runs, and the program starts without arguments; list it and its arguments as `cmd` under [image]");
-        }
-        if let Some(line) = self.first_run {
-            self.warn(line, "no RUN is executed; if one creates files that the service reads, use `command` under [build], and [files]");
-        }
-        let (entrypoint, cmd) = command_line.unwrap_or_default();
-        // There are no other programs to find.
-        self.env.remove("PATH");
-        let env = self.env.iter();
-        let env = env.filter_map(|name| Some((name.clone(), self.variables.get(name)?.clone()?)));
+    pub(super) fn finish(mut self) -> (Dockerfile, Details) {
+        self.details.start_line = self
+            .entrypoint
+            .as_ref()
+            .or(self.cmd.as_ref())
+            .map(|one| one.line);
+        // An entrypoint in the shell form ignores `CMD`.
+        let cmd = self
+            .cmd
+            .filter(|_| !self.entrypoint.as_ref().is_some_and(|one| one.is_shell));
+        let env = self.details.variables.iter();
+        let env = env.filter_map(|(name, one)| Some((name.clone(), one.value.clone()?)));
         let config = ImageConfig {
-            entrypoint,
-            cmd,
+            entrypoint: self.entrypoint.map(|one| one.words).unwrap_or_default(),
+            cmd: cmd.map(|one| one.words).unwrap_or_default(),
             env: env.collect(),
-            working_dir: self.working_dir.take().filter(|path| path != "/"),
+            working_dir: self.working_dir.filter(|path| path != "/"),
         };
-        let (program, mut files) = (config.program_path(), Vec::new());
-        let bare_name = config.first_word().filter(|word| !word.contains('/'));
+        let mut files = Vec::new();
         for Transfer {
             line,
             source,
+            expected,
             destination,
+            is_foreign,
             is_match,
-            ..
-        } in std::mem::take(&mut self.transfers)
+        } in self.transfers
         {
             match source {
-                _ if program.as_ref() == Some(&destination) || is_wrapper(&destination) => {}
-                None if self.programs.iter().any(|one| one.path.as_ref() == Some(&destination)) => {}
-                None if bare_name == Some(file_name(&destination)) => {}
-                Some(source) => files.push(Copied { line, source, destination, is_match }),
-                None if is_match => self.warn(line, "its pattern matches no files of the project, or too many; list those that the service reads under [files]"),
-                None => self.warn(line, format!("{destination:?} is left out, because its source was not found in the project; if the service reads it, list it under [files]")),
+                Some(source) => files.push(Copied {
+                    line,
+                    source,
+                    destination,
+                    is_match,
+                }),
+                None => self.details.products.push(Product {
+                    line,
+                    source: expected,
+                    destination,
+                    is_foreign,
+                    is_match,
+                }),
             }
         }
-        Dockerfile {
+        let dockerfile = Dockerfile {
             config,
             ports: self.ports,
             files,
             warnings: self.warnings,
             run_words: Vec::new(),
-        }
+        };
+        (dockerfile, self.details)
     }
 }
 

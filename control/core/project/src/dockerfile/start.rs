@@ -1,93 +1,45 @@
-//! The words of an `ENTRYPOINT` or `CMD`, without the wrappers that a sandbox does not need.
+//! The command line of a `RUN`, `ENTRYPOINT` or `CMD`.
 
-use parse_dockerfile::Command;
-
-use super::words;
-
-/// They forward signals and reap child processes.
-const INITS: &[&str] = &[
-    "tini",
-    "tini-static",
-    "docker-init",
-    "dumb-init",
-    "catatonit",
-];
-/// Their first argument is a user.
-const USER_SWITCHES: &[&str] = &["gosu", "su-exec"];
+use parse_dockerfile::{Command, HereDoc};
 
 #[derive(Clone)]
 pub(super) struct Start {
     pub(super) line: usize,
-    /// `None` if it needs a shell.
-    pub(super) words: Option<Vec<String>>,
+    pub(super) words: Vec<String>,
     pub(super) is_shell: bool,
 }
 
 impl Start {
     pub(super) fn new(line: usize, command: &Command, escape: char) -> Self {
-        let shell = |script: &str| (words::plain_command(script).map(unwrapped), true);
-        let (words, is_shell) = match command {
-            Command::Exec(list) => {
-                let list = unwrapped(
-                    list.value
-                        .iter()
-                        .map(|word| word.value.to_string())
-                        .collect(),
-                );
-                match Vec::from_iter(list.iter().map(String::as_str))[..] {
-                    ["sh" | "/bin/sh", "-c", script] => shell(script),
-                    _ => (Some(list.clone()), false),
-                }
-            }
-            Command::Shell(script) => {
-                shell(script.value.replace(&format!("{escape}\n"), "").trim())
-            }
-            _ => (None, true),
-        };
         Self {
             line,
-            words,
-            is_shell,
+            words: words(command, &[], escape),
+            is_shell: !matches!(command, Command::Exec(_)),
         }
     }
+}
 
-    /// Whether, as an entrypoint, it leaves the whole command line to `CMD`.
-    pub(super) fn is_empty(&self) -> bool {
-        !self.is_shell && self.words.iter().flatten().all(String::is_empty)
-    }
+/// As Docker records them, except that a list of one empty word is empty.
+pub(super) fn words(command: &Command, documents: &[HereDoc], escape: char) -> Vec<String> {
+    let script = match (command, documents) {
+        (Command::Exec(list), _) => {
+            let words = list.value.iter().map(|word| word.value.to_string());
+            return words.skip_while(String::is_empty).collect();
+        }
+        (Command::Shell(script), [document]) if script.value.trim().is_empty() => {
+            document.value.to_string()
+        }
+        (Command::Shell(script), _) => {
+            let lines = script.value.lines();
+            let lines = lines.filter(|line| !line.trim_start().starts_with('#'));
+            let lines = lines.map(|line| line.trim_end().strip_suffix(escape).unwrap_or(line));
+            String::from_iter(lines).trim().to_owned()
+        }
+        _ => String::new(),
+    };
+    vec!["/bin/sh".to_owned(), "-c".to_owned(), script]
 }
 
 pub(super) fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
-}
-
-pub(super) fn is_wrapper(path: &str) -> bool {
-    INITS.contains(&file_name(path)) || USER_SWITCHES.contains(&file_name(path))
-}
-
-fn unwrapped(mut words: Vec<String>) -> Vec<String> {
-    while let Some(length) = wrapper_length(&words) {
-        words.drain(..length);
-    }
-    words
-}
-
-/// `None` also for a wrapper that changes signals or exit codes.
-fn wrapper_length(words: &[String]) -> Option<usize> {
-    let name = file_name(words.first().filter(|word| is_wrapper(word))?);
-    if USER_SWITCHES.contains(&name) {
-        return words.get(1).map(|_| 2);
-    }
-    let is_harmless = |word: &&String| match word.strip_prefix('-') {
-        Some("-single-child" | "-verbose") => true,
-        letters => letters.is_some_and(|all| all.chars().all(|c| "cgsvw".contains(c))),
-    };
-    let length = 1 + words[1..].iter().take_while(is_harmless).count();
-    match &words[length..] {
-        [next, ..] if next == "--" => Some(length + 1),
-        [next, ..] if next.starts_with('-') => None,
-        // Whether tini removes a later separator depends on its C library.
-        rest if rest.iter().any(|word| word == "--") => None,
-        _ => Some(length),
-    }
 }

@@ -29,10 +29,14 @@ CMD ["-v"]
 "#;
 
 fn parse(text: &str) -> Dockerfile {
+    detailed(text).0
+}
+
+fn detailed(text: &str) -> (Dockerfile, Details) {
     let directories = ["", "web"].map(|path| (path.to_owned(), Entry::Directory));
     let files = ["shop.yaml", "start", "web/a.yaml", "web/b.css"]
         .map(|path| (path.to_owned(), Entry::File));
-    Dockerfile::parse(text, &directories.into_iter().chain(files).collect()).unwrap()
+    read(text, &directories.into_iter().chain(files).collect()).unwrap()
 }
 
 #[test]
@@ -65,7 +69,7 @@ fn the_last_stage_is_read_and_its_files_are_traced_to_the_context() {
 }
 
 #[test]
-fn a_variable_has_dockers_value_or_a_warning() {
+fn a_variable_has_dockers_value_or_none() {
     for (lines, expected) in [
         ("ENV A one  two=3", Some("one  two=3")),
         (r#"ENV A=a\ b'$c\'"\$\n""#, Some(r"a b$c\$\n")),
@@ -77,58 +81,56 @@ fn a_variable_has_dockers_value_or_a_warning() {
         ("ENV A=$HOME/a", None),
         ("ENV B=ab\nENV A=${B#a}", None),
     ] {
-        let file = parse(&format!("FROM a AS base\n{lines}"));
+        let (file, details) = detailed(&format!("FROM a AS base\n{lines}"));
         assert_eq!(
             file.config.env.get("A").map(String::as_str),
             expected,
             "{lines}"
         );
-        assert_eq!(file.warnings.is_empty(), expected.is_some(), "{lines}");
+        assert_eq!(details.variables["A"].value.as_deref(), expected, "{lines}");
     }
 }
 
 #[test]
-fn only_a_command_line_that_starts_the_program_is_kept() {
+fn the_command_line_is_the_one_that_docker_records() {
     for (lines, expected) in [
-        ("CMD exec /a -x \\\n 'b c'", "|/a,-x,b c"),
+        ("CMD a -x \\\n# note\n 'b c'", "|/bin/sh,-c,a -x  'b c'"),
         ("CMD [\"-x\"]\nENTRYPOINT [\"a\"]", "a|-x"),
         ("CMD [\"-x\"]\nFROM base\nENTRYPOINT [\"a\"]", "a|"),
-        ("ENTRYPOINT a b\nCMD [\"-x\"]", "a,b|"),
-        ("CMD [\"sh\", \"-c\", \"a b\"]", "|a,b"),
-        ("ENTRYPOINT []\nCMD a -x", "|a,-x"),
+        ("ENTRYPOINT a b\nCMD [\"-x\"]", "/bin/sh,-c,a b|"),
+        ("ENTRYPOINT []\nCMD [\"a\"]", "|a"),
         (
             "ENTRYPOINT b\nFROM base\nENTRYPOINT [\"\"]\nCMD [\"a\"]",
             "|a",
         ),
-        (
-            "ENTRYPOINT [\"/sbin/tini\", \"-sg\", \"--\"]\nCMD a b",
-            "|a,b",
-        ),
-        ("ENTRYPOINT [\"dumb-init\", \"a\"]\nCMD [\"-x\"]", "a|-x"),
-        (
-            "ADD https://example.com/tini /tini\nCMD /tini -- gosu app a",
-            "|a",
-        ),
-        ("CMD [\"tini\", \"--\", \"sh\", \"-c\", \"a b\"]", "|a,b"),
-        ("CMD dumb-init --rewrite 15:3 a", "|"),
-        ("CMD tini -- start.sh", "|"),
-        ("CMD /a -p $PORT", "|"),
-        ("CMD migrate && a", "|"),
-        ("CMD A=1 a", "|"),
-        ("CMD ['a']", "|"),
-        ("CMD [\"go\", \"run\", \".\"]", "|"),
-        ("COPY start /\nENTRYPOINT [\"/start\"]\nCMD [\"a\"]", "|"),
     ] {
-        let Dockerfile {
-            config, warnings, ..
-        } = parse(&format!("FROM a AS base\n{lines}"));
+        let config = parse(&format!("FROM a AS base\n{lines}")).config;
         let found = format!("{}|{}", config.entrypoint.join(","), config.cmd.join(","));
-        assert_eq!(
-            (&*found, warnings.len()),
-            (expected, usize::from(expected == "|")),
-            "{lines}"
-        );
+        assert_eq!(found, expected, "{lines}");
     }
+}
+
+#[test]
+fn only_the_stages_that_the_image_needs_have_steps() {
+    let (_, details) = detailed(
+        "FROM a AS unused\nRUN one\nFROM a AS pages\nENV A=1\nWORKDIR /src\nCOPY web .\nRUN two\n\
+         FROM b\nWORKDIR /app\nCOPY --from=pages /src/dist .\nCOPY --from=c /tool /bin/\nRUN <<END\nthree\nEND\nVOLUME data",
+    );
+    let steps = details.steps.iter();
+    let steps =
+        steps.map(|(line, one)| (*line, one.words[2].trim(), &*one.directory, one.is_final));
+    assert_eq!(
+        Vec::from_iter(steps),
+        [(7, "two", "web", false), (12, "three", "web/dist", true)]
+    );
+    let products = details.products.iter();
+    let products = products.map(|one| (one.source.as_deref(), &*one.destination, one.is_foreign));
+    assert_eq!(
+        Vec::from_iter(products),
+        [(Some("web/dist"), "/app", false), (None, "/bin/tool", true)]
+    );
+    assert_eq!(details.build_variables["A"].line, 4);
+    assert_eq!(details.volumes, [(15, "/app/data".to_owned())]);
 }
 
 #[test]
@@ -161,15 +163,11 @@ fn wildcards_select_files_of_the_context_also_through_a_stage() {
 #[test]
 fn an_instruction_without_an_equivalent_is_reported_at_its_line() {
     for line in [
-        "RUN apk add git",
-        "VOLUME /data",
+        "VOLUME $DATA",
         "EXPOSE 53/udp",
         "EXPOSE 80-90",
         "HEALTHCHECK CMD a",
         "STOPSIGNAL SIGQUIT",
-        "COPY *.json /",
-        "COPY [a /",
-        "COPY --from=node /web /web",
         "COPY --exclude=*.key web /web",
         "ADD a.tgz /",
         "WORKDIR $GOPATH",

@@ -98,15 +98,3 @@ fn variable(chars: &mut Peekable<Chars>, variables: &Variables) -> Option<String
         _ => value?.clone(),
     }
 }
-
-/// The words of a shell command. `None` if it needs a shell, as for variables or pipes.
-pub(super) fn plain_command(script: &str) -> Option<Vec<String>> {
-    if script.contains(|c| "$`|&;<>()*?~#[{\n".contains(c)) {
-        return None;
-    }
-    let words = split(script, '\\');
-    let words = words.strip_prefix(&["exec"]).unwrap_or(&words);
-    words.first().filter(|first| !first.contains('='))?;
-    let plain = |word: &&str| expand(word, '\\', &Variables::new());
-    words.iter().map(plain).collect()
-}

@@ -1,3 +1,6 @@
+mod compiled;
+mod interpreted;
+
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
@@ -31,6 +34,37 @@ fn check(files: Files<'_>, kinds: &str, lines: &str) {
             plan.text
         );
     }
+}
+
+/// The settings and the warnings.
+fn settings(files: Files<'_>) -> (File, Vec<String>) {
+    let plan = plan(files).unwrap();
+    (File::parse(&plan.text).unwrap(), plan.warnings)
+}
+
+/// A Dockerfile if the text starts with `FROM`, and else a Procfile.
+fn start_file(text: &str) -> (&str, &str) {
+    (
+        if text.contains("FROM ") {
+            "Dockerfile"
+        } else {
+            "Procfile"
+        },
+        text,
+    )
+}
+
+/// Each warning has its part, in this order.
+#[track_caller]
+fn assert_named(warnings: &[String], parts: &[&str]) {
+    let all_match = warnings
+        .iter()
+        .zip(parts)
+        .all(|(one, part)| one.contains(part));
+    assert!(
+        all_match && warnings.len() == parts.len(),
+        "{parts:?} in {warnings:#?}"
+    );
 }
 
 #[track_caller]
@@ -98,6 +132,15 @@ fn the_entry_of_a_python_project_is_found() {
         "Flask",
         "run.py:app",
     );
+    check_entry(
+        &[
+            factory,
+            ("celery_worker.py", "app = create_app()"),
+            ("wsgi.py", "forum = create_app()"),
+        ],
+        "Flask",
+        "wsgi.py:forum",
+    );
     check_entry(&django, "Django", "s/wsgi.py:application");
     check_entry(
         &[("a.py", "async def app(scope, receive, send):")],
@@ -155,14 +198,15 @@ fn the_start_script_decides_what_runs() {
         ("node server", "server.js", "", 0),
         ("cross-env NODE_ENV=production nodemon --watch src ./server.js", "server.js", "", 0),
         ("node .", "app.js", "", 0),
-        ("npm run build && node --env-file=.env dist/server.js", "dist/server.js", "", 0),
+        ("npm run build && node --env-file=.env dist/server.js", "dist/server.js", "", 1),
         ("nest start", "dist/main.js", "", 0),
         ("npm start", "dist/main.js", "", 0),
         ("pm2 start ecosystem.config.json --no-daemon", "server.js", "", 0),
-        ("A=b node -r dotenv/config server.js --live", "server.js", "A=b node -r dotenv/config server.js --live", 0),
+        ("A=b node -r dotenv/config server.js --live", "server.js", "node -r dotenv/config server.js --live", 0),
         ("fastify start -l info app.js", "app.js", "fastify start -l info app.js", 0),
-        ("knex migrate:latest && node server.js", "server.js", "", 1),
-        ("node server.js --port $PORT", "server.js", "", 1),
+        ("knex seed:run && node server.js", "server.js", "", 1),
+        ("node server.js --port $PORT", "server.js", "node server.js --port 8080", 0),
+        ("node server.js --name $NAME", "server.js", "", 1),
     ];
     for (start, entry, args, warnings) in cases {
         let scripts =
@@ -182,7 +226,7 @@ fn the_start_script_decides_what_runs() {
         );
         let actual = plan.text.lines().find(|line| line.starts_with("args"));
         assert_eq!(actual, (!args.is_empty()).then_some(&*line), "{start}");
-        assert!(plan.text.contains("&& npm run build"), "{start}");
+        assert!(plan.text.contains("run-build.mjs"), "{start}");
         assert_eq!(plan.warnings.len(), warnings, "{start}");
     }
 }
@@ -206,37 +250,54 @@ fn only_the_client_files_of_a_generated_server_are_static() {
 }
 
 #[test]
-fn the_packages_of_a_workspace_are_built_before_their_users() {
-    let package = |name: &str, used: &str| {
-        serde_json::json!({"name": name, "scripts": {"build": "tsc"}, "dependencies": {used: "*"}})
-            .to_string()
-    };
-    let files: Files<'_> = &[
-        ("api/index.ts", HONO),
-        ("api/package.json", &package("api", "mail")),
-        ("mail/package.json", &package("mail", "text")),
-        ("text/package.json", &package("text", "mail")),
-        ("unused/package.json", &package("unused", "api")),
-    ];
-    let Plan { text, .. } = plan(files).unwrap();
-    let steps = text.split("(cd ./").skip(1);
-    let directories = Vec::from_iter(steps.filter_map(|step| step.split(' ').next()));
-    assert_eq!(directories, ["text", "mail", "api"]);
+fn a_member_of_a_workspace_is_built_and_started_in_its_directory() {
+    let package =
+        r#"{"scripts": {"start": "node index.js --live", "migrate": "knex migrate:latest"}}"#;
+    check(
+        &[("my api/index.js", HONO), ("my api/package.json", package)],
+        "Hono",
+        r#"command = "node .euston/typescript/run-build.mjs 'my api'"; args = ["npm","run","start","-w","my api"]; command = ["npm","run","migrate","-w","my api"]"#,
+    );
 }
 
 #[test]
-fn only_the_standalone_output_of_next_is_a_server() {
-    let package = r#"{"scripts": {"build": "next build", "start": "next start"}, "dependencies": {"next": "16"}}"#;
-    for (config, is_server) in [
-        ("output: 'standalone'", true),
-        ("// output: 'standalone'\noutput: 'export'", false),
-        ("output: 'standalone', distDir: 'a'", false),
+fn a_stock_framework_gets_its_server_unless_it_is_configured_as_static() {
+    #[rustfmt::skip]
+    let cases = [
+        ("next", "next build", "next.config.ts", "", r#"entry = ".next/standalone/server.js""#),
+        ("next", "next build", "next.config.ts", "distDir: 'a'", r#"entry = "a/standalone/server.js""#),
+        ("next", "next build", "next.config.ts", "// output: 'standalone'\noutput: 'export'", r#"directory = "out""#),
+        ("nuxt", "nuxt build", "nuxt.config.ts", "", r#"entry = ".output/server/index.mjs""#),
+        ("nuxt", "nuxt generate", "nuxt.config.ts", "", r#"directory = ".output/public""#),
+        ("@sveltejs/kit", "vite build", "svelte.config.js", "'@sveltejs/adapter-auto'", r#"entry = "build/index.js""#),
+        ("@sveltejs/kit", "vite build", "svelte.config.js", "'@sveltejs/adapter-static'", r#"directory = "build""#),
+    ];
+    for (tool, build, path, config, line) in cases {
+        let package = serde_json::json!({"scripts": {"build": build, "start": "next start"}, "dependencies": {tool: "1"}});
+        let Plan { text, .. } =
+            plan(&[("package.json", &package.to_string()), (path, config)]).unwrap();
+        assert!(text.contains(line), "{text}");
+        assert_eq!(
+            text.contains("adapter ="),
+            line.starts_with("entry"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn every_project_follows_its_ignore_file_and_an_interpreted_one_its_own_tools() {
+    for (file, installs) in [
+        (("main.py", FASTAPI), true),
+        (("a.js", HONO), true),
+        (("index.html", ""), false),
+        (("Cargo.toml", AXUM), false),
     ] {
-        let files = [("package.json", package), ("next.config.ts", config)];
-        let Plan { text, .. } = plan(&files).unwrap();
-        let parts = ["standalone/server.js", "build && cp -R", "[static]"];
-        let expected = [is_server, is_server, !is_server];
-        assert_eq!(parts.map(|part| text.contains(part)), expected, "{text}");
+        let (file, _) = settings(&[file]);
+        assert_eq!(
+            (file.follows_ignore_file, file.packages.installs_project),
+            (true, installs)
+        );
     }
 }
 

@@ -1,0 +1,137 @@
+//! Recognises values that look like credentials, which belong neither in `euston.toml` nor in a message.
+
+use serde_json::json;
+
+use crate::handler::shell_word;
+
+/// Parts of the name of a variable or an option.
+const NAMES: &[&str] = &[
+    "secret",
+    "password",
+    "passwd",
+    "pass",
+    "pwd",
+    "passphrase",
+    "token",
+    "key",
+    "apikey",
+    "credential",
+    "credentials",
+    "salt",
+    "dsn",
+    "auth",
+];
+/// A name with this last part describes a credential, and has none.
+const DESCRIPTIONS: &[&str] = &[
+    "file",
+    "path",
+    "dir",
+    "ttl",
+    "length",
+    "size",
+    "url",
+    "name",
+    "header",
+    "type",
+    "mode",
+    "timeout",
+    "expiry",
+    "expiration",
+    "lifetime",
+    "minutes",
+    "seconds",
+    "hours",
+    "days",
+    "rounds",
+    "prefix",
+    "algorithm",
+    "enabled",
+    "provider",
+    "backend",
+    "method",
+    "host",
+    "port",
+];
+const PREFIXES: &[&str] = &[
+    "sk_live_",
+    "sk_test_",
+    "sk-",
+    "ghp_",
+    "github_pat_",
+    "glpat-",
+    "xoxb-",
+    "AKIA",
+    "eyJ",
+    "-----BEGIN",
+];
+const HIDDEN: &str = "...";
+
+/// `name` is that of a variable or an option, or empty.
+pub(crate) fn is_credential(name: &str, value: &str) -> bool {
+    let name = name.to_lowercase();
+    let parts = Vec::from_iter(name.split(['_', '-', '.']));
+    let is_secret = |part: &&str| {
+        NAMES.contains(part) || part.ends_with("password") || part.ends_with("secret")
+    };
+    let is_named = parts.iter().any(is_secret)
+        && !parts.last().is_some_and(|last| DESCRIPTIONS.contains(last));
+    let is_switch =
+        ["", "true", "false", "0", "1", "yes", "no", "on", "off"].contains(&&*value.to_lowercase());
+    // As in `postgres://user:password@host`, and in `user:password@tcp(host)`.
+    let user = value
+        .rsplit_once('@')
+        .map(|(user, _)| user.rsplit("://").next().unwrap_or(user));
+    is_named && !is_switch
+        || user.is_some_and(|user| user.contains(':'))
+        || ["password=", "token=", "secret="]
+            .iter()
+            .any(|key| value.to_lowercase().contains(key))
+        || PREFIXES.iter().any(|prefix| value.starts_with(prefix))
+}
+
+/// The words of a command, with a placeholder for each credential.
+pub(crate) fn hidden(words: &[String]) -> Vec<String> {
+    let previous = [""].into_iter().chain(words.iter().map(String::as_str));
+    let hide = |(previous, word): (&str, &String)| {
+        let option =
+            if previous.starts_with('-') && !previous.contains('=') && !word.starts_with('-') {
+                previous
+            } else {
+                ""
+            };
+        match word
+            .split_once('=')
+            .filter(|(name, _)| !name.contains([':', '/', ' ']))
+        {
+            Some((name, value)) if !value.starts_with('$') && is_credential(name, value) => {
+                format!("{name}={HIDDEN}")
+            }
+            Some(_) => word.clone(),
+            None if !word.starts_with('$') && is_credential(option, word) => HIDDEN.to_owned(),
+            None => word.clone(),
+        }
+    };
+    previous.zip(words).map(hide).collect()
+}
+
+/// A command for a message, as a list in TOML.
+pub(crate) fn list(words: &[String]) -> String {
+    printable(&json!(hidden(words)).to_string())
+}
+
+/// A command for a message, as a line of a shell.
+pub(crate) fn line(words: &[String]) -> String {
+    let is_plain = |word: &str| !word.is_empty() && !word.contains([' ', '\'', '"']);
+    let quote = |word: &String| {
+        if is_plain(word) {
+            word.clone()
+        } else {
+            shell_word(word)
+        }
+    };
+    printable(&Vec::from_iter(hidden(words).iter().map(quote)).join(" "))
+}
+
+fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}

@@ -1,0 +1,227 @@
+//! Chooses the release command and the workers, and names the commands of a start that do not run.
+
+use euston_project::{Adapter, values};
+
+use super::application::{Application, Started};
+use super::draft::Draft;
+use super::variables;
+use crate::credentials::{hidden, line, list};
+use crate::handler::Build;
+use crate::launch::{Migration, Step};
+use crate::tree::file_name;
+use crate::{python, typescript};
+
+/// Parts of the words of a command that migrates a database.
+const MIGRATES: &[&str] = &[
+    "migrate",
+    "migration:run",
+    "migration:up",
+    "upgrade",
+    "apply",
+];
+const NO_HANDLER: &str = "a handler has no other commands";
+/// The limit of `[[workers]]`.
+const WORKERS_MAX: usize = 32;
+
+pub(super) fn take_over(app: &Application<'_>, started: &Started, draft: &mut Draft) {
+    // The adapter serves Django's static files from where they are.
+    let is_needed = |step: &&Step| !step.has_word(&["collectstatic"]);
+    let declared = app.launch.release.iter().filter(is_needed);
+    let steps = Vec::from_iter(
+        declared
+            .clone()
+            .chain(started.others.iter().filter(is_needed)),
+    );
+    // There is one release command. Of the commands before the server only a migration qualifies, since others may write local files.
+    let migrations = steps.iter().copied().filter(|step| migrates(step));
+    let usable = |step: &Step| {
+        Some((
+            in_pod(app, step, draft).ok()?,
+            step.is_conditional.then(|| step.place.clone()),
+        ))
+    };
+    let chosen = migrations.clone().chain(declared).find_map(usable);
+    if let Some((words, condition)) = chosen {
+        draft.warnings.extend(condition.map(|place| format!("{place}: `{}` has a condition, but runs before every release; remove [release] if it must not", line(&words))));
+        draft.release = Some(words);
+    }
+    if migrations.count() == 0 {
+        add_usual_migration(app, draft);
+    }
+    for (name, steps) in &app.launch.workers {
+        add_worker(app, name, steps, draft);
+    }
+    steps
+        .iter()
+        .for_each(|step| name_unless_taken(app, step, draft));
+    if app.adapter == Adapter::Python {
+        name_flask_application(app, draft);
+    }
+}
+
+fn migrates(step: &Step) -> bool {
+    let words = Vec::from_iter(
+        step.words
+            .iter()
+            .filter(|word| !word.contains('='))
+            .map(|word| file_name(word)),
+    );
+    !step.is_background
+        && words
+            .iter()
+            .any(|word| MIGRATES.iter().any(|part| word.contains(part)))
+}
+
+fn add_usual_migration(app: &Application<'_>, draft: &mut Draft) {
+    let (tree, code) = (app.tree, &app.handler.path);
+    let migration = match app.adapter {
+        Adapter::Python => python::commands::migration(tree, code),
+        Adapter::Typescript => typescript::commands::migration(tree, &app.launch, code),
+        _ => None,
+    };
+    let Some(Migration {
+        place,
+        words,
+        obstacle,
+    }) = migration
+    else {
+        return;
+    };
+    let taken = draft.release.is_some().then_some(
+        "there is one release command; run it with `euston app run`, or call both from one script",
+    );
+    let secret = (hidden(&words) != words).then_some("it has a credential");
+    match obstacle
+        .or(secret)
+        .or(draft.needs_handler_mode.then_some(NO_HANDLER))
+        .or(taken)
+    {
+        Some(reason) => draft.warn(format!(
+            "{place}: the migration `{}` does not run, because {reason}",
+            line(&words)
+        )),
+        None => draft.release = Some(words),
+    }
+}
+
+/// Flask's command finds only a few usual names by itself, and an image has no `.flaskenv`.
+fn name_flask_application(app: &Application<'_>, draft: &mut Draft) {
+    let mut commands = draft.release.iter().chain(draft.workers.values());
+    if let Build::Adapter { entry, .. } = &app.handler.build
+        && commands.any(|words| words.iter().take(3).any(|word| word == "flask"))
+    {
+        draft
+            .env
+            .entry("FLASK_APP".to_owned())
+            .or_insert_with(|| entry.clone());
+    }
+}
+
+/// The words that run a step in a pod, or why there are none.
+fn in_pod(app: &Application<'_>, step: &Step, draft: &Draft) -> Result<Vec<String>, &'static str> {
+    if draft.needs_handler_mode {
+        return Err(NO_HANDLER);
+    }
+    let words = match app.adapter {
+        Adapter::Python => python::commands::in_pod(app.tree, step)?,
+        Adapter::Typescript => typescript::commands::in_pod(app.tree, step)?,
+        _ => super::service::in_pod(app, step, draft)?,
+    };
+    if step.needs_shell {
+        return Err("it needs a shell");
+    }
+    let mut assignments = Vec::new();
+    for (name, variable) in step.variables.iter() {
+        let value = variable.value.as_deref();
+        let is_shared = app.launch.variables.get(name) == Some(variable)
+            || draft
+                .env
+                .get(name)
+                .or(draft.image.env.get(name))
+                .map(String::as_str)
+                == value
+            || name == "PORT";
+        // The server's own variables have been taken over or named.
+        let is_servers = draft
+            .warnings
+            .iter()
+            .any(|text| text.starts_with(&format!("{}: {name} ", variable.place)));
+        match value.filter(|_| app.adapter == Adapter::Typescript) {
+            _ if is_shared || is_servers || variables::is_unneeded(name, value) => {}
+            Some(value) => assignments.push(format!("{name}={value}")),
+            None => return Err("it has variables of its own"),
+        }
+    }
+    let words = [assignments, words].concat();
+    match hidden(&words) == words && words.first().is_some_and(|word| !word.is_empty()) {
+        true => Ok(words),
+        false => Err("it has a credential"),
+    }
+}
+
+fn add_worker(app: &Application<'_>, name: &str, steps: &[Step], draft: &mut Draft) {
+    let Some((last, before)) = steps.split_last() else {
+        return;
+    };
+    before
+        .iter()
+        .for_each(|step| name_unless_taken(app, step, draft));
+    let (place, label) = (&last.place, name.to_lowercase().replace('_', "-"));
+    let is_free = values::name(&label).is_ok()
+        && values::name(&format!("{}-{label}", draft.name)).is_ok()
+        && !draft.workers.contains_key(&label)
+        && draft.workers.len() < WORKERS_MAX;
+    // Platforms start such a process only on request, and a worker would repeat it for ever.
+    let is_task = migrates(last)
+        || ["console", "shell", "seed", "test", "dev", "postdeploy"].contains(&&*label);
+    let words = in_pod(app, last, draft).and_then(|words| match (is_task, is_free) {
+        (true, _) => Err("it seems to run only once; use `euston app run`"),
+        (_, false) => Err("a worker needs another name"),
+        _ => Ok(words),
+    });
+    match words {
+        Ok(words) => {
+            if let Some(count) = last
+                .option(&["--concurrency", "--workers"])
+                .filter(|count| *count != "1" && !app.adapter.builds_command())
+            {
+                draft.warn(format!("{place}: a worker is one process; for {count:?} of them, set `replicas` under [[workers]]"));
+            }
+            draft.workers.insert(label, words);
+        }
+        Err(reason) => draft.warn(format!(
+            "{place}: the process {name}, `{}`, is not under [[workers]], because {reason}",
+            line(&last.words)
+        )),
+    }
+}
+
+fn name_unless_taken(app: &Application<'_>, step: &Step, draft: &mut Draft) {
+    let (place, shown) = (&step.place, line(&step.words));
+    if super::steps::is_existing_directory(app, step) || step.has_word(&["collectstatic"]) {
+        return;
+    }
+    let advice = match in_pod(app, step, draft) {
+        Ok(words) if draft.release.as_ref() == Some(&words) => return,
+        Ok(words) if step.is_background => format!(
+            "; to keep it running, add `command = {}` and a `name` under [[workers]]",
+            list(&words)
+        ),
+        Ok(words) if draft.release.is_none() => format!(
+            "; if each release needs it, add `command = {}` under [release]",
+            list(&words)
+        ),
+        Ok(words) => format!(
+            ", because there is one release command; run it with `euston app run -- {}`",
+            line(&words)
+        ),
+        Err(_) if step.program() == "mkdir" => {
+            "; create the directory in the code, or mount it under [volumes]".to_owned()
+        }
+        Err(reason) if migrates(step) => format!(
+            ", because {reason}. Migrate the database before you deploy, or set `command` under [release]"
+        ),
+        Err(reason) => format!(", because {reason}"),
+    };
+    draft.warn(format!("{place}: `{shown}` does not run{advice}"));
+}

@@ -1,0 +1,124 @@
+//! The settings of a Python or Node.js server, from the commands that start it.
+
+use euston_project::Adapter;
+
+use super::application::{Application, Started};
+use super::draft::Draft;
+use crate::launch::{Server, Step};
+use crate::typescript::detect::started;
+use crate::{credentials, python, typescript};
+
+/// The limit of `sandbox.workers`.
+const SANDBOXES_MAX: u32 = 32;
+
+pub(super) fn take_over(app: &Application<'_>, draft: &mut Draft) -> Started {
+    let (tree, launch) = (app.tree, &app.launch);
+    let find = |steps: &[Step]| match app.adapter {
+        Adapter::Python => python::start::server(tree, steps),
+        _ => typescript::start::server(tree, steps),
+    };
+    let package = started(tree, app.handler).map(|(_, start)| start);
+    let mut starts = Vec::from_iter(launch.starts());
+    if let Some(start) = &package {
+        draft.args.clone_from(&start.args);
+        let is_started = starts.iter().any(|steps| find(steps).is_some());
+        starts.extend((!is_started && find(&start.steps).is_some()).then_some(&start.steps[..]));
+    }
+    let (mut result, mut first) = (Started::default(), None::<Server>);
+    for steps in starts {
+        let mut steps = steps.to_vec();
+        if let Some(server) = find(&steps) {
+            let step = steps.remove(server.index);
+            take_server(app, &step, &server, first.as_ref(), draft);
+            first.get_or_insert(server);
+            result.servers.push(step);
+        } else if let Some(step) = steps.pop() {
+            let line = credentials::line(&step.words);
+            draft.warn(format!("{}: `{line}` is not a known server, and does not run; check `entry`, [release] and [[workers]]", step.place));
+            result.servers.push(step);
+        }
+        // A development server is the other branch of a condition.
+        steps.retain(|step| !(step.is_conditional && python::start::is_server(step)));
+        result.others.extend(steps);
+    }
+    let variable = |name| {
+        let mut sets = result
+            .servers
+            .iter()
+            .map(|step| &*step.variables)
+            .chain([&launch.variables]);
+        sets.find_map(|set| set.get(name)?.value.as_ref()?.parse::<u16>().ok())
+            .filter(|number| *number != 0)
+    };
+    let exposed = Vec::from_iter(
+        launch
+            .image
+            .iter()
+            .flat_map(|image| image.file.ports.clone()),
+    );
+    draft.port = draft.port.or(variable("PORT")).or(exposed.first().copied());
+    for other in exposed
+        .iter()
+        .filter(|port| Some(**port) != draft.port)
+        .collect::<Vec<_>>()
+    {
+        draft.warn(format!(
+            "port {other}: a process has one server, so it is not exposed"
+        ));
+    }
+    let count = draft
+        .sandboxes
+        .or(variable("WEB_CONCURRENCY").map(u32::from));
+    draft.sandboxes = count
+        .filter(|count| *count > 1 && !draft.needs_handler_mode)
+        .map(|count| count.min(SANDBOXES_MAX));
+    if let Some(count) = count.filter(|count| *count > SANDBOXES_MAX) {
+        draft.warn(format!(
+            "{count} workers: a pod has at most {SANDBOXES_MAX}; set `replicas` under [scaling]"
+        ));
+    }
+    result
+}
+
+/// `first` is the server of the Procfile, if this one is the Dockerfile's.
+fn take_server(
+    app: &Application<'_>,
+    step: &Step,
+    server: &Server,
+    first: Option<&Server>,
+    draft: &mut Draft,
+) {
+    let place = &step.place;
+    server
+        .warnings
+        .iter()
+        .for_each(|text| draft.warn(text.clone()));
+    draft.sandboxes = draft.sandboxes.or(server.workers);
+    // A port that only stands for `$PORT` is the platform's choice.
+    let file = app.tree.text(place.split(':').next().unwrap_or_default());
+    let is_fixed = |port: &u16| {
+        file.contains(&port.to_string()) || server.args.concat().contains(&port.to_string())
+    };
+    draft.port = draft.port.or(server.port.filter(is_fixed));
+    for (name, value) in &server.variables {
+        super::variables::set(app, place, name, Some(value), draft);
+    }
+    match first {
+        Some(first)
+            if (first.targets.first(), &first.args) != (server.targets.first(), &server.args) =>
+        {
+            let line = credentials::line(&step.words);
+            draft.warn(format!("{place}: `{line}` does not run, because the Procfile has another start command; check `entry` and `args`"));
+        }
+        Some(_) => {}
+        None if server.args.is_empty() => {}
+        None if draft.needs_handler_mode
+            || step.needs_shell
+            || credentials::hidden(&server.args) != server.args =>
+        {
+            let list = credentials::list(&server.args);
+            draft.warn(format!("{place}: the server's arguments are left out; without credentials and variables, and in process mode, set `args = {list}`"));
+        }
+        None => draft.args.clone_from(&server.args),
+    }
+}

@@ -1,0 +1,416 @@
+//! Follows a command through wrappers, the project's shell scripts and the scripts of a `package.json`.
+
+use std::mem::take;
+use std::rc::Rc;
+
+use serde_json::Value;
+
+use super::paths::{Paths, resolve};
+use super::step::{Step, Variable, Variables};
+use super::{DEFAULT_PORT, wrappers};
+use crate::shell::{self, Command};
+use crate::tree::{Tree, extension, file_name, join};
+
+/// Scripts can call each other, and themselves.
+const SCRIPTS_MAX: usize = 16;
+const COMMANDS_MAX: usize = 2000;
+const WORDS_MAX: usize = 200;
+const VARIABLES_MAX: usize = 600;
+const SHELLS: &[&str] = &["sh", "bash", "ash", "dash"];
+
+/// What a script inherits from the command that runs it.
+#[derive(Clone, Default)]
+struct Scope {
+    exported: Rc<Variables>,
+    local: Variables,
+    working_dir: Option<String>,
+    arguments: Vec<String>,
+    is_conditional: bool,
+    is_background: bool,
+    needs_shell: bool,
+    package_script: Option<String>,
+}
+
+pub(super) struct Shell<'a> {
+    tree: &'a Tree,
+    paths: Rc<Paths>,
+    scope: Scope,
+    /// The value of `PORT`, which the platform sets.
+    port: Option<u16>,
+    /// A build names the project's scripts instead of following them.
+    follows_scripts: bool,
+    scripts: usize,
+    commands: usize,
+    steps: Vec<Step>,
+}
+
+impl<'a> Shell<'a> {
+    pub(super) fn new(
+        tree: &'a Tree,
+        paths: &Rc<Paths>,
+        directory: &str,
+        variables: Variables,
+        port: Option<u16>,
+    ) -> Self {
+        let scope = Scope {
+            exported: Rc::new(variables),
+            working_dir: Some(resolve("/", directory)),
+            ..Scope::default()
+        };
+        Self {
+            tree,
+            paths: Rc::clone(paths),
+            scope,
+            port,
+            follows_scripts: true,
+            scripts: 0,
+            commands: 0,
+            steps: Vec::new(),
+        }
+    }
+
+    pub(super) fn for_build(tree: &'a Tree, paths: &Rc<Paths>, directory: &str) -> Self {
+        Self {
+            follows_scripts: false,
+            ..Self::new(tree, paths, directory, Variables::new(), None)
+        }
+    }
+
+    pub(super) fn run_line(&mut self, place: &str, script: &str) -> Vec<Step> {
+        self.script(script, &|_| place.to_owned());
+        take(&mut self.steps)
+    }
+
+    pub(super) fn run_words(&mut self, place: &str, words: Vec<String>) -> Vec<Step> {
+        let words = words.iter().map(|word| word.replace('\0', "")).collect();
+        self.command(
+            place,
+            Command {
+                words,
+                ..Command::default()
+            },
+        );
+        take(&mut self.steps)
+    }
+
+    pub(super) fn run_package_script(&mut self, name: &str) -> Vec<Step> {
+        self.package_script(name, &[]);
+        take(&mut self.steps)
+    }
+
+    fn script(&mut self, text: &str, place: &dyn Fn(usize) -> String) {
+        for command in shell::commands(text) {
+            self.command(&place(command.line + 1), command);
+        }
+    }
+
+    fn value(&self, word: &str) -> Option<String> {
+        shell::expand(word, |name| {
+            let variable = self.scope.local.get(name).or(self.scope.exported.get(name));
+            if let Ok(number @ 1..) = name.parse::<usize>() {
+                return self.scope.arguments.get(number - 1).cloned().map(Some);
+            }
+            let has_default = word.contains("{PORT:") || word.contains("{PORT-");
+            let port = self
+                .port
+                .or((!has_default).then_some(DEFAULT_PORT))
+                .filter(|_| name == "PORT");
+            variable
+                .map(|one| one.value.clone())
+                .or(port.map(|port| Some(port.to_string())))
+        })
+    }
+
+    /// `NAME=VALUE`, or `None` for another word.
+    fn assignment(&self, place: &str, word: &str, is_certain: bool) -> Option<(String, Variable)> {
+        let (name, value) = word.split_once('=')?;
+        let is_name = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+        let (place, value) = (place.to_owned(), self.value(value).filter(|_| is_certain));
+        is_name.then(|| (name.to_owned(), Variable { place, value }))
+    }
+
+    fn export(&mut self, name: String, variable: Variable) {
+        self.scope.local.remove(&name);
+        if self.scope.exported.len() < VARIABLES_MAX {
+            Rc::make_mut(&mut self.scope.exported).insert(name, variable);
+        }
+    }
+
+    /// Applies a command that changes the shell itself, and returns whether it is one.
+    fn builtin(&mut self, place: &str, command: &Command) -> bool {
+        let (words, is_certain) = (&command.words, !command.is_conditional);
+        match words[0].as_str() {
+            "cd" | "pushd" => {
+                let target = words.get(1).and_then(|word| self.value(word));
+                let moved = target.and_then(|path| self.step(place, Vec::new()).image_path(&path));
+                self.scope.working_dir = moved;
+            }
+            "set" if words.get(1).is_some_and(|word| word == "--") && is_certain => {
+                self.scope.arguments = self.expanded(&words[2..]).0;
+            }
+            "shift" if is_certain && !self.scope.arguments.is_empty() => {
+                drop(self.scope.arguments.remove(0))
+            }
+            "export" => {
+                for word in &words[1..] {
+                    let local = || {
+                        self.scope
+                            .local
+                            .get(word)
+                            .map(|one| (word.clone(), one.clone()))
+                    };
+                    if let Some((name, variable)) =
+                        self.assignment(place, word, is_certain).or_else(local)
+                    {
+                        self.export(name, variable);
+                    }
+                }
+            }
+            first => {
+                let words =
+                    &words[usize::from(["local", "readonly", "declare"].contains(&first))..];
+                let all = words
+                    .iter()
+                    .map(|word| self.assignment(place, word, is_certain));
+                let Some(all) = all.collect::<Option<Vec<_>>>() else {
+                    return false;
+                };
+                for (name, variable) in all {
+                    match self.scope.exported.contains_key(&name) {
+                        true => self.export(name, variable),
+                        false => drop(self.scope.local.insert(name, variable)),
+                    }
+                }
+            }
+        }
+        true
+    }
+
+    /// Also returns whether all values are known.
+    fn expanded(&self, words: &[String]) -> (Vec<String>, bool) {
+        let (mut values, mut is_known) = (Vec::new(), true);
+        for word in words {
+            let written = shell::written(word);
+            if written != *word && ["$@", "${@}", "$*"].contains(&written.as_str()) {
+                values.extend(
+                    self.scope
+                        .arguments
+                        .iter()
+                        .take(WORDS_MAX - values.len().min(WORDS_MAX))
+                        .cloned(),
+                );
+                continue;
+            }
+            match self.value(word) {
+                // A variable alone is usually a list of options.
+                Some(value) if written.starts_with('$') && written != *word => {
+                    values.extend(value.split_whitespace().map(str::to_owned));
+                }
+                Some(value) => values.push(value),
+                None => {
+                    is_known = false;
+                    values.push(written);
+                }
+            }
+        }
+        let is_complete = values.len() < WORDS_MAX;
+        values.truncate(WORDS_MAX);
+        (values, is_known && is_complete)
+    }
+
+    fn command(&mut self, place: &str, command: Command) {
+        self.commands += 1;
+        if command.words.is_empty() || self.commands > COMMANDS_MAX || self.builtin(place, &command)
+        {
+            return;
+        }
+        let outer = self.scope.clone();
+        self.scope.is_conditional |= command.is_conditional;
+        self.scope.is_background |= command.is_background;
+        self.scope.needs_shell |= command.needs_shell;
+        let mut rest = &command.words[..];
+        while let Some(first) = rest.first() {
+            if let Some((name, variable)) = self.assignment(place, first, true) {
+                self.export(name, variable);
+                rest = &rest[1..];
+            } else if let Some(length) = wrappers::length(rest) {
+                rest = &rest[length..];
+            } else {
+                break;
+            }
+        }
+        let (words, is_known) = self.expanded(rest);
+        let is_sourced = words
+            .first()
+            .is_some_and(|word| word == "." || word == "source");
+        if words.is_empty() || wrappers::has_no_effect(&words) && !command.writes_file {
+        } else if words[0] != rest[0] && wrappers::length(&words).is_some() {
+            // The arguments of a script may start with a wrapper.
+            self.command(place, Command { words, ..command });
+        } else if let Some(length) = wrappers::prelude_length(&words) {
+            self.steps.push(self.step(place, words[..length].to_vec()));
+            self.scope.needs_shell |= !is_known;
+            self.command(
+                place,
+                Command {
+                    words: words[length + 1..].to_vec(),
+                    ..command
+                },
+            );
+        } else if !self.follow(place, &words)
+            && (!command.is_auxiliary || words.concat().contains("migrat"))
+        {
+            let mut step = self.step(place, words);
+            step.needs_shell |= !is_known;
+            self.steps.push(step);
+        }
+        let inner = std::mem::replace(&mut self.scope, outer);
+        if is_sourced {
+            (self.scope.exported, self.scope.local) = (inner.exported, inner.local);
+        }
+    }
+
+    fn step(&self, place: &str, words: Vec<String>) -> Step {
+        Step {
+            place: place.to_owned(),
+            words,
+            variables: Rc::clone(&self.scope.exported),
+            needs_shell: self.scope.needs_shell,
+            is_conditional: self.scope.is_conditional,
+            is_background: self.scope.is_background,
+            script: self.scope.package_script.clone(),
+            working_dir: self.scope.working_dir.clone(),
+            paths: Rc::clone(&self.paths),
+        }
+    }
+
+    /// Runs the script that a command stands for, and returns whether there is one.
+    fn follow(&mut self, place: &str, words: &[String]) -> bool {
+        if self.scripts >= SCRIPTS_MAX {
+            return false;
+        }
+        let (name, rest) = (file_name(&words[0]), &words[1..]);
+        if SHELLS.contains(&name) {
+            let is_option = |word: &&String| word.starts_with('-') || *word == "pipefail";
+            let (options, rest) = rest.split_at(rest.iter().take_while(is_option).count());
+            let is_inline = |option: &String| !option.starts_with("--") && option.contains('c');
+            let Some((script, rest)) = rest.split_first() else {
+                return false;
+            };
+            if !options.iter().any(is_inline) {
+                return self.file(place, script, rest);
+            }
+            self.scripts += 1;
+            self.scope.arguments = rest.iter().skip(1).cloned().collect();
+            self.script(script, &|_| place.to_owned());
+            return true;
+        }
+        match (name, rest) {
+            ("." | "source", [path, ..]) if file_name(path) == "activate" => true,
+            ("." | "source", [path, rest @ ..]) => self.file(place, path, rest),
+            ("npm" | "pnpm" | "yarn" | "bun", rest) if self.follows_scripts => {
+                self.package_manager(rest)
+            }
+            _ => self.file(place, &words[0], rest),
+        }
+    }
+
+    fn file(&mut self, place: &str, word: &str, arguments: &[String]) -> bool {
+        if !self.follows_scripts {
+            return false;
+        }
+        let Some((path, text)) = self.script_at(word) else {
+            // An entrypoint that cannot be read usually ends with `exec "$@"`.
+            let is_entrypoint = word.contains("entrypoint")
+                && arguments.first().is_some_and(|one| !one.starts_with('-'));
+            if is_entrypoint {
+                self.steps.push(self.step(place, vec![word.to_owned()]));
+                self.command(
+                    place,
+                    Command {
+                        words: arguments.to_vec(),
+                        ..Command::default()
+                    },
+                );
+            }
+            return is_entrypoint;
+        };
+        self.scripts += 1;
+        self.scope.arguments = arguments.to_vec();
+        self.script(text, &|line| format!("{path}:{line}"));
+        true
+    }
+
+    /// The path and the text of the project's shell script. An image may have it in a directory of `PATH`.
+    fn script_at(&self, word: &str) -> Option<(&'a str, &'a str)> {
+        let tree = self.tree;
+        let is_script = |(path, text): &(&str, &str)| {
+            let first = text.lines().next().unwrap_or_default();
+            let mut interpreter = first.split(['/', ' ']).filter(|_| first.starts_with("#!"));
+            // A file that cannot be read has no text.
+            !text.is_empty()
+                && (extension(path) == "sh" || interpreter.any(|name| SHELLS.contains(&name)))
+        };
+        let step = self.step("", Vec::new());
+        let places = [
+            word.to_owned(),
+            format!("/usr/local/bin/{word}"),
+            format!("/usr/bin/{word}"),
+        ];
+        let exact = places
+            .iter()
+            .find_map(|word| tree.0.get_key_value(&step.path(word)?));
+        let found = match exact {
+            Some((path, text)) => Some((path.as_str(), text.as_str())),
+            None if word.contains(['/', '.']) => {
+                match tree.named(|name| name == file_name(word))[..] {
+                    [only] => Some(only),
+                    _ => None,
+                }
+            }
+            None => None,
+        };
+        found
+            .filter(is_script)
+            .filter(|(path, _)| !file_name(path).starts_with("wait-for"))
+    }
+
+    fn package_manager(&mut self, words: &[String]) -> bool {
+        let is_quiet = |word: &&String| {
+            ["-s", "--silent", "--quiet", "--", "run", "run-script"].contains(&word.as_str())
+        };
+        let words = Vec::from_iter(words.iter().filter(|word| !is_quiet(word)).cloned());
+        words
+            .split_first()
+            .is_some_and(|(name, rest)| self.package_script(name, rest))
+    }
+
+    fn package_script(&mut self, name: &str, arguments: &[String]) -> bool {
+        let Some(directory) = self.step("", Vec::new()).directory() else {
+            return false;
+        };
+        let path = join(&directory, "package.json");
+        let manifest = serde_json::from_str::<Value>(self.tree.text(&path)).unwrap_or_default();
+        let script = |prefix| manifest["scripts"][format!("{prefix}{name}")].as_str();
+        // The deployment runs `build`.
+        if script("").is_none() || name == "build" {
+            return script("").is_some();
+        }
+        self.scripts += 1;
+        self.scope.package_script = Some(name.to_owned());
+        for prefix in ["pre", "", "post"] {
+            let outer = self.scope.clone();
+            let mut commands = shell::commands(script(prefix).unwrap_or_default());
+            commands.retain(|one| manifest["scripts"]["build"] != one.words.join(" "));
+            if let Some(last) = commands.last_mut().filter(|_| prefix.is_empty()) {
+                last.words.extend_from_slice(arguments);
+            }
+            commands
+                .into_iter()
+                .for_each(|one| self.command(&path, one));
+            self.scope = outer;
+        }
+        true
+    }
+}

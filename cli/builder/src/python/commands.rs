@@ -1,0 +1,139 @@
+//! The commands that the Python adapter runs beside the server, and the one that migrates a project's database.
+
+use super::start::{is_server, program};
+use crate::launch::{Migration, Step};
+use crate::tree::{Tree, extension, file_name, is_within, join, parent};
+
+/// Commands of packages that a project may have without listing them.
+const PROGRAMS: &[&str] = &[
+    "alembic",
+    "flask",
+    "django-admin",
+    "aerich",
+    "yoyo",
+    "celery",
+    "rq",
+];
+const LISTS: &[&str] = &["pyproject.toml", "Pipfile", "uv.lock", "poetry.lock"];
+
+/// The words that run a step in a pod, or why there are none.
+pub(crate) fn in_pod(tree: &Tree, step: &Step) -> Result<Vec<String>, &'static str> {
+    let (name, mut words) = (step.program(), step.local_words(tree));
+    if is_server(step) {
+        return Err("a project has one server");
+    }
+    if extension(name) != "py" {
+        let is_own = (tree.text("pyproject.toml").lines())
+            .any(|line| line.starts_with(&format!("{name} = \"")) && line.contains(':'));
+        if !(name.starts_with("python")
+            || PROGRAMS.contains(&name)
+            || is_own
+            || is_listed(tree, name))
+        {
+            return Err("it is no Python program");
+        }
+        words[0] = name.to_owned();
+    }
+    if step.directory().as_deref() != Some("") {
+        // Django's script finds its project from any directory.
+        let script = step
+            .words
+            .iter()
+            .position(|word| file_name(word) == "manage.py");
+        let path = script.and_then(|index| Some((index, step.path(&step.words[index])?)));
+        let (index, path) = path
+            .filter(|(_, path)| tree.has(path))
+            .ok_or("it starts in another directory")?;
+        words[index] = path;
+    }
+    // Their default workers fork.
+    let has_option = |names| step.option(names).is_some();
+    match program(step) {
+        "celery" if step.has_word(&["worker"]) && !has_option(&["-P", "--pool"]) => {
+            words.push("--pool=solo".to_owned())
+        }
+        "rq" if step.has_word(&["worker"]) && !has_option(&["-w", "--worker-class"]) => {
+            words.push("--worker-class=rq.worker.SimpleWorker".to_owned());
+        }
+        _ => {}
+    }
+    Ok(words)
+}
+
+/// Whether a list of the project's packages has this one.
+pub(crate) fn is_listed(tree: &Tree, package: &str) -> bool {
+    let normal = |name: &str| name.to_lowercase().replace('_', "-");
+    let is_list = |path: &str| {
+        LISTS.contains(&file_name(path))
+            || extension(path) == "txt" && path.contains("requirements")
+    };
+    let lines = tree
+        .0
+        .iter()
+        .filter(|(path, _)| is_list(path))
+        .flat_map(|(_, text)| text.lines());
+    let mut names = lines.filter_map(|line| {
+        let line = line
+            .trim_start()
+            .trim_start_matches("name = ")
+            .trim_start_matches(['"', '\'']);
+        line.split(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c))
+            .next()
+    });
+    let package = normal(package);
+    names.any(|name| name.len() == package.len() && normal(name) == package)
+}
+
+/// `code` is the file of the application.
+pub(crate) fn migration(tree: &Tree, code: &str) -> Option<Migration> {
+    let found = |place: &str, words: &[&str], obstacle| {
+        let words = Vec::from_iter(words.iter().map(|word| (*word).to_owned()));
+        Some(Migration {
+            place: place.to_owned(),
+            words,
+            obstacle,
+        })
+    };
+    let mut scripts = tree.named(|name| name == "manage.py");
+    scripts.retain(|(_, text)| text.contains("django"));
+    scripts.sort_by_key(|(path, _)| !is_within(code, parent(path)));
+    // Django's own applications have migrations too.
+    let has_database = tree
+        .sources(&["py"])
+        .iter()
+        .any(|(_, text)| text.contains("DATABASES"));
+    if let Some((path, _)) = scripts.first().filter(|_| has_database) {
+        return found(path, &["python", path, "migrate"], None);
+    }
+    let environments = tree.named(|name| name == "env.py");
+    let (path, text) = environments
+        .iter()
+        .find(|(_, text)| text.contains("alembic"))?;
+    if text.contains("current_app") {
+        return match parent(path) {
+            "migrations" => found(path, &["flask", "db", "upgrade"], None),
+            directory => found(
+                path,
+                &["flask", "db", "upgrade", "--directory", directory],
+                None,
+            ),
+        };
+    }
+    let mut settings = tree.named(|name| name == "alembic.ini");
+    if tree.text("pyproject.toml").contains("[tool.alembic]") {
+        settings.push(("alembic.ini", ""));
+    }
+    let (path, text) = settings.first()?;
+    if parent(path).is_empty() {
+        return found(path, &["alembic", "upgrade", "head"], None);
+    }
+    let location = text
+        .lines()
+        .find_map(|line| line.strip_prefix("script_location")?.split('=').nth(1));
+    let is_found = location
+        .is_some_and(|one| one.contains("%(here)s") || tree.has(&join(one.trim(), "env.py")));
+    let obstacle = (!is_found).then_some(
+        "its `script_location` needs another working directory; begin that with `%(here)s/`",
+    );
+    found(path, &["alembic", "-c", path, "upgrade", "head"], obstacle)
+}
