@@ -135,3 +135,27 @@ pub(crate) fn line(words: &[String]) -> String {
 fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_credential_is_recognised_by_its_name_or_its_form() {
+        for (name, value, expected) in [
+            ("SECRET_KEY", "a", true),
+            ("PGPASSWORD", "1234", true),
+            ("DATABASE_URL", "postgres://a:b@c/d", true),
+            ("DATABASE", "host=a password=b", true),
+            ("STRIPE", "sk_live_a", true),
+            ("DATABASE_URL", "postgres://a@c:5432/d", false),
+            ("DB_PASSWORD", "", false),
+            ("PASSWORD_FILE", "/run/a", false),
+            ("TOKEN_TTL", "60", false),
+            ("USE_AUTH", "true", false),
+            ("KEYBOARD", "de", false),
+        ] {
+            assert_eq!(is_credential(name, value), expected, "{name}={value}");
+        }
+    }
+}

@@ -51,19 +51,28 @@ fn has_part(path: &str, parts: &[&str]) -> bool {
         .any(|part| parts.contains(&part))
 }
 
+pub(crate) fn has_start(text: &str) -> bool {
+    text.contains("\nCMD") || text.contains("\nENTRYPOINT")
+}
+
 /// The Dockerfiles that may build the service with the file `code`, the most likely first.
 pub(crate) fn candidates<'a>(tree: &'a Tree, adapter: Adapter, code: &str) -> Vec<&'a str> {
     let [_, tools] = marks(adapter);
     let is_above = |path: &str| !file_name(path).contains('.') && is_within(code, parent(path));
     let mut files = tree.named(is_dockerfile);
     files.retain(|(path, text)| {
-        is_above(path) || !has_part(path, SECONDARY) && tools.iter().any(|tool| text.contains(tool))
+        // A Makefile or a script may hide the tools.
+        let is_own = tools.iter().any(|tool| text.contains(tool))
+            || ["", "docker", ".docker"].contains(&parent(path));
+        is_above(path) || !has_part(path, SECONDARY) && is_own
     });
-    files.sort_by_key(|(path, _)| {
+    files.sort_by_key(|(path, text)| {
         let nearness = is_above(path).then(|| depth(path));
         (
             std::cmp::Reverse(nearness),
             !has_part(path, PRIMARY),
+            !text.contains("\nEXPOSE"),
+            !has_start(text),
             depth(path),
             path.len(),
         )
@@ -107,7 +116,13 @@ pub(crate) fn read(tree: &Tree, adapter: Adapter, path: &str) -> Result<Image, I
                 .filter_map(|one| one.source.as_mut()),
         )
         .chain(details.steps.values_mut().map(|one| &mut one.directory));
-    paths.for_each(|path| *path = join(context, path));
+    let overlays = details
+        .overlays
+        .iter_mut()
+        .flat_map(|(_, source, target)| [source, target]);
+    paths
+        .chain(overlays)
+        .for_each(|path| *path = join(context, path));
     Ok(Image {
         path: path.to_owned(),
         context: context.to_owned(),

@@ -5,8 +5,12 @@
 use std::iter::Peekable;
 use std::mem::take;
 
-/// Precedes the name of a variable in a word, in place of a dollar sign that is not quoted.
-const EXPANDS: char = '\0';
+/// In a word, these stand for a dollar sign that expands: in double quotes, and without quotes.
+const QUOTED: char = '\0';
+const BARE: char = '\u{1}';
+const EXPANDS: [char; 2] = [QUOTED, BARE];
+/// The name of the variable that has all arguments.
+pub(crate) const ARGUMENTS: &str = "*";
 /// Bounds values that are built from each other.
 const WORD_BYTES_MAX: usize = 4096;
 /// Commands whose result only chooses between others.
@@ -20,10 +24,11 @@ pub(crate) struct Command {
     pub(crate) words: Vec<String>,
     /// Whether it has a pipe, a pattern, or a redirection to a file.
     pub(crate) needs_shell: bool,
-    pub(crate) writes_file: bool,
+    /// Whether its output goes to a file, or to the next command of a pipeline, whose words follow its own.
+    pub(crate) has_output: bool,
     pub(crate) is_conditional: bool,
-    /// Whether its result is the condition of an `if`, or its input comes from a pipe.
-    pub(crate) is_auxiliary: bool,
+    /// Whether its result is the condition of an `if`.
+    pub(crate) is_condition: bool,
     pub(crate) is_background: bool,
 }
 
@@ -46,7 +51,7 @@ pub(crate) fn commands(script: &str) -> Vec<Command> {
                 "then" | "else" | "elif" | "while" | "until" | "do" | "done" | "!" => {}
                 _ => break,
             }
-            command.is_auxiliary |= matches!(word.as_str(), "if" | "elif");
+            command.is_condition |= matches!(word.as_str(), "if" | "elif");
             keywords += 1;
         }
         command.words.drain(..keywords);
@@ -65,6 +70,31 @@ pub(crate) fn written(word: &str) -> String {
     word.replace(EXPANDS, "$")
 }
 
+/// A word that is only text, such as one of a Dockerfile's list.
+pub(crate) fn literal(text: &str) -> String {
+    text.replace(EXPANDS, "")
+}
+
+/// Whether spaces in its value separate words.
+pub(crate) fn is_split(word: &str) -> bool {
+    word.starts_with(BARE)
+}
+
+/// The rest of a word that starts with a usual form of its script's directory, such as `$(dirname "$0")`.
+pub(crate) fn after_own_directory(word: &str) -> Option<String> {
+    let (command, rest) = word
+        .strip_prefix(EXPANDS)?
+        .strip_prefix('(')?
+        .rsplit_once(')')?;
+    let is_own = command.contains("dirname")
+        && ["$0", "${0}", "BASH_SOURCE"]
+            .iter()
+            .any(|one| command.contains(one));
+    is_own
+        .then(|| "/..".repeat(command.matches("/..").count()) + rest)
+        .filter(|_| !command.contains(EXPANDS))
+}
+
 /// Replaces `$NAME`, `${NAME}` and `${NAME:-DEFAULT}`. `None` if it has another expansion, or a variable without a known value.
 ///
 /// `variable` returns `None` for a name that is not set, and `Some(None)` for a value that is not known.
@@ -77,6 +107,7 @@ pub(crate) fn expand(
     let name_end = |text: &str| {
         let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         end.unwrap_or(text.len())
+            .max(usize::from(text.starts_with(ARGUMENTS)))
     };
     for part in parts {
         let (reference, rest) = match part.strip_prefix('{') {
@@ -142,7 +173,10 @@ impl Splitter {
                         next => this.push(next.unwrap_or(c)),
                     }
                 }
-                (_, '$' | '`') => this.substitution(c, &mut rest),
+                (_, '$' | '`') => {
+                    this.push(if quote.is_some() { QUOTED } else { BARE });
+                    this.substitution(c, &mut rest);
+                }
                 (Some(_), _) => this.push(c),
                 (None, '"' | '\'') => {
                     quote = Some(c);
@@ -166,7 +200,6 @@ impl Splitter {
 
     /// A command's output stays in its word, whatever spaces and operators the command has.
     fn substitution(&mut self, sign: char, rest: &mut Rest) {
-        self.push(EXPANDS);
         let is_group = sign == '$' && rest.next_if_eq(&'(').is_some();
         if !is_group && sign == '$' {
             // These are names here, and no patterns or comments.
@@ -216,8 +249,7 @@ impl Splitter {
             '(' => self.subshells += 1,
             ')' if self.subshells > 0 => {
                 self.subshells -= 1;
-                self.end_word();
-                self.command.needs_shell = true;
+                self.end_command();
             }
             ')' => self.drop_pattern(),
             '\n' | ';' | '&' | '|' => self.separator(c, rest),
@@ -256,16 +288,13 @@ impl Splitter {
 
     /// The patterns of a branch of `case` have been taken for commands.
     fn drop_pattern(&mut self) {
-        let line = self.command.line;
-        let is_case = |one: &Command| one.words.first().is_some_and(|word| word == "case");
-        while self.command.is_auxiliary && !is_case(&self.command) {
-            self.command = self
-                .commands
-                .pop_if(|one| one.line == line)
-                .unwrap_or_default();
-        }
+        let is_case = self
+            .command
+            .words
+            .first()
+            .is_some_and(|word| word == "case");
         self.word = None;
-        match is_case(&self.command) {
+        match is_case {
             true => self.end_command(),
             false => self.command = Command::default(),
         }
@@ -287,15 +316,21 @@ impl Splitter {
             }
         }
         let Some(first) = self.command.words.first() else {
+            // After a subshell.
+            self.command.is_conditional |= c == '|';
             return;
         };
+        if c == '|' && !is_double {
+            self.command.words.push(c.to_string());
+            (self.command.needs_shell, self.command.has_output) = (true, true);
+            return;
+        }
         self.is_after_test = c == '&' && (self.is_after_test || TESTS.contains(&first.as_str()));
-        let is_pipe = c == '|' && !is_double;
-        self.command.needs_shell |= is_pipe;
+
         self.command.is_background = c == '&' && !is_double;
         self.end_command();
-        (self.command.needs_shell, self.command.is_auxiliary) = (is_pipe, is_pipe);
-        self.command.is_conditional = c == '|' && is_double || self.is_after_test;
+
+        self.command.is_conditional = c == '|' || self.is_after_test;
     }
 
     fn end_word(&mut self) {
@@ -311,7 +346,7 @@ impl Splitter {
             }
             Some(operator) if operator.ends_with('&') || word.starts_with("/dev/") => {}
             Some(operator) => {
-                self.command.writes_file |= operator.starts_with('>');
+                self.command.has_output |= operator.starts_with('>');
                 self.command.needs_shell = true;
                 self.command.words.extend([operator.to_owned(), word]);
             }
@@ -344,6 +379,8 @@ mod tests {
                 "case $1 in\n a|b) c ;;\n *) d ;;\nesac\ne",
                 "1 ?c, 2 ?d, 4 e",
             ),
+            ("a | b c; d", "0 !a | b c, 0 d"),
+            ("(a && b) || c", "0 a, 0 b, 0 ?c"),
             ("f() {\n a\n}\nf\nb", "1 ?a, 4 b"),
             (
                 "if [[ a && (b) ]]; then c; fi; d || e",

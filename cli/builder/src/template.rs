@@ -91,7 +91,7 @@ mod tests {
             let (_, text) = found.unwrap();
             let file = project::File::parse(text).expect(template);
             assert_eq!(file.name.as_deref(), Some("shop"), "{template}");
-            assert!(file.follows_ignore_file, "{template}");
+            assert_eq!(file.follows_ignore_file, Some(true), "{template}");
             assert_eq!(
                 file.packages.installs_project,
                 file.mode().is_some(),

@@ -54,10 +54,9 @@ const READ: &[&str] = &[
     "Procfile",
     "Pipfile",
     "ini",
+    "conf",
     "uv.lock",
     "poetry.lock",
-    "pnpm-workspace.yaml",
-    ".flaskenv",
 ];
 
 /// Text by relative path, with `/` as the separator. The text is empty if it was not read.

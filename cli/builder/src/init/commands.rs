@@ -51,12 +51,32 @@ pub(super) fn take_over(app: &Application<'_>, started: &Started, draft: &mut Dr
     for (name, steps) in &app.launch.workers {
         add_worker(app, name, steps, draft);
     }
-    steps
-        .iter()
-        .for_each(|step| name_unless_taken(app, step, draft));
+    for step in steps {
+        match step.is_background && !step.is_conditional && in_pod(app, step, draft).is_ok() {
+            true => add_worker(
+                app,
+                &background_name(step),
+                std::slice::from_ref(step),
+                draft,
+            ),
+            false => name_unless_taken(app, step, draft),
+        }
+    }
     if app.adapter == Adapter::Python {
         name_flask_application(app, draft);
     }
+}
+
+/// Its last word before the options, such as `worker` in `celery worker -l info`.
+fn background_name(step: &Step) -> String {
+    let options = step.words.iter().position(|word| word.starts_with('-'));
+    let last = step.words[..options.unwrap_or(step.words.len())].last();
+    let usual = step
+        .words
+        .iter()
+        .find(|word| ["worker", "beat"].contains(&word.as_str()));
+    let word = usual.or(last).map_or("", |word| file_name(word));
+    word.split('.').next().unwrap_or_default().to_owned()
 }
 
 fn migrates(step: &Step) -> bool {
@@ -118,9 +138,9 @@ fn name_flask_application(app: &Application<'_>, draft: &mut Draft) {
 }
 
 /// The words that run a step in a pod, or why there are none.
-fn in_pod(app: &Application<'_>, step: &Step, draft: &Draft) -> Result<Vec<String>, &'static str> {
+fn in_pod(app: &Application<'_>, step: &Step, draft: &Draft) -> Result<Vec<String>, String> {
     if draft.needs_handler_mode {
-        return Err(NO_HANDLER);
+        return Err(NO_HANDLER.to_owned());
     }
     let words = match app.adapter {
         Adapter::Python => python::commands::in_pod(app.tree, step)?,
@@ -128,9 +148,9 @@ fn in_pod(app: &Application<'_>, step: &Step, draft: &Draft) -> Result<Vec<Strin
         _ => super::service::in_pod(app, step, draft)?,
     };
     if step.needs_shell {
-        return Err("it needs a shell");
+        return Err("it needs a shell".to_owned());
     }
-    let mut assignments = Vec::new();
+    let (mut assignments, mut own) = (Vec::new(), Vec::new());
     for (name, variable) in step.variables.iter() {
         let value = variable.value.as_deref();
         let is_shared = app.launch.variables.get(name) == Some(variable)
@@ -149,13 +169,19 @@ fn in_pod(app: &Application<'_>, step: &Step, draft: &Draft) -> Result<Vec<Strin
         match value.filter(|_| app.adapter == Adapter::Typescript) {
             _ if is_shared || is_servers || variables::is_unneeded(name, value) => {}
             Some(value) => assignments.push(format!("{name}={value}")),
-            None => return Err("it has variables of its own"),
+            None => own.push(name.as_str()),
         }
+    }
+    if !own.is_empty() {
+        return Err(format!(
+            "it has variables that [env] lacks: {}",
+            own.join(", ").escape_debug()
+        ));
     }
     let words = [assignments, words].concat();
     match hidden(&words) == words && words.first().is_some_and(|word| !word.is_empty()) {
         true => Ok(words),
-        false => Err("it has a credential"),
+        false => Err("it has a credential".to_owned()),
     }
 }
 
@@ -175,11 +201,13 @@ fn add_worker(app: &Application<'_>, name: &str, steps: &[Step], draft: &mut Dra
     let is_task = migrates(last)
         || ["console", "shell", "seed", "test", "dev", "postdeploy"].contains(&&*label);
     let words = in_pod(app, last, draft).and_then(|words| match (is_task, is_free) {
-        (true, _) => Err("it seems to run only once; use `euston app run`"),
-        (_, false) => Err("a worker needs another name"),
+        (true, _) => Err("it seems to run only once; use `euston app run`".to_owned()),
+        (_, false) => Err("a worker needs another name".to_owned()),
         _ => Ok(words),
     });
     match words {
+        _ if in_pod(app, last, draft)
+            .is_ok_and(|words| draft.workers.values().any(|own| *own == words)) => {}
         Ok(words) => {
             if let Some(count) = last
                 .option(&["--concurrency", "--workers"])
@@ -198,11 +226,19 @@ fn add_worker(app: &Application<'_>, name: &str, steps: &[Step], draft: &mut Dra
 
 fn name_unless_taken(app: &Application<'_>, step: &Step, draft: &mut Draft) {
     let (place, shown) = (&step.place, line(&step.words));
-    if super::steps::is_existing_directory(app, step) || step.has_word(&["collectstatic"]) {
+    if step.program() == "mkdir" || step.has_word(&["collectstatic"]) {
         return;
     }
     let advice = match in_pod(app, step, draft) {
-        Ok(words) if draft.release.as_ref() == Some(&words) => return,
+        Ok(words)
+            if draft
+                .release
+                .iter()
+                .chain(draft.workers.values())
+                .any(|own| *own == words) =>
+        {
+            return;
+        }
         Ok(words) if step.is_background => format!(
             "; to keep it running, add `command = {}` and a `name` under [[workers]]",
             list(&words)
@@ -215,9 +251,6 @@ fn name_unless_taken(app: &Application<'_>, step: &Step, draft: &mut Draft) {
             ", because there is one release command; run it with `euston app run -- {}`",
             line(&words)
         ),
-        Err(_) if step.program() == "mkdir" => {
-            "; create the directory in the code, or mount it under [volumes]".to_owned()
-        }
         Err(reason) if migrates(step) => format!(
             ", because {reason}. Migrate the database before you deploy, or set `command` under [release]"
         ),

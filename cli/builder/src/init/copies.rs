@@ -120,6 +120,9 @@ pub(super) fn take_over(
     warnings.extend(
         products.filter_map(|one| Some((one.line, about_product(app, image, one, started)?))),
     );
+    for (line, source, target) in &image.details.overlays {
+        warnings.push((*line, format!("the build does not get {source:?} as {target:?}; if it needs that, copy it in `command` under [build]")));
+    }
     warnings.sort();
     for (line, text) in warnings {
         draft.warn(format!("{}: {text}", image.place(line)));
@@ -151,7 +154,11 @@ fn is_in_place(app: &Application<'_>, image: &Image, source: &str, destination: 
             .strip_prefix(root)
             .ok()
             .and_then(Path::to_str);
-        inner.is_some_and(|inner| format!("/{}", join(working_dir(image), inner)) == destination)
+        let expected = inner.map(|inner| format!("/{}", join(working_dir(image), inner)));
+        // A directory that a build writes is taken for a file.
+        expected.is_some_and(|path| {
+            path == destination || format!("{path}/{}", file_name(source)) == destination
+        })
     };
     let is_code = match &app.handler.build {
         crate::handler::Build::Adapter { entry, .. } => {
@@ -177,7 +184,12 @@ fn about_product(
         .filter_map(|one| one.path.as_ref())
         .any(|path| is_within(path, destination))
         || started.servers.iter().any(|step| {
-            step.program() == name || product.is_match && is_within(destination, "/usr/local/bin")
+            step.program() == name
+                || step
+                    .image_path(&step.words[0])
+                    .is_some_and(|path| is_within(&path, destination))
+                    && product.source.is_none()
+                || product.is_match && is_within(destination, "/usr/local/bin")
         });
     if TOOLS.contains(&name) || app.adapter.builds_command() && is_program {
         return None;

@@ -19,8 +19,6 @@ pub(super) struct Draft {
     pub(super) flags: Vec<String>,
     /// Entries by their paths in the image.
     pub(super) programs: BTreeMap<String, String>,
-    /// What the image gets despite the ignore file.
-    pub(super) keep: Vec<String>,
     pub(super) image: ImageConfig,
     /// Sources by their destinations.
     pub(super) files: BTreeMap<String, String>,
@@ -36,6 +34,7 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) fn warn(&mut self, text: String) {
+        let text = text.replace(|c: char| c.is_control() && c != '\n', " ");
         if !self.warnings.contains(&text) {
             self.warnings.push(text);
         }
@@ -84,7 +83,7 @@ impl Draft {
             "ignore-file",
             (handler.is_some() || site.is_some()).then_some(true),
         );
-        build.set("keep", &self.keep);
+
         let mut text = top.0
             + &build.under("[build]")
             + &packages.under("[packages]")

@@ -29,10 +29,13 @@ use euston_project::Adapter;
 use serde::Serialize;
 
 use self::plan::Plan;
-use crate::project::{self, File};
+use crate::files::Selection;
+use crate::project::{self, File, Project};
 use crate::python::detect::needs_handler_mode;
 use crate::python::resolver;
 use crate::tree::Tree;
+
+const IGNORE_FILE: &str = "\nignore-file = true\n";
 
 /// What [`run`] found and did.
 #[derive(Debug, Default, Serialize)]
@@ -74,6 +77,7 @@ pub fn run(directory: &Path) -> anyhow::Result<Outcome> {
         kinds,
         text,
         mut warnings,
+        copied,
     } = Plan::new(&tree, &name)?;
     install_adapter(directory, &text)?;
     if File::parse(&text)?.adapter == Some(Adapter::Python) {
@@ -82,12 +86,41 @@ pub fn run(directory: &Path) -> anyhow::Result<Outcome> {
     fs::File::create_new(&path)
         .and_then(|mut file| file.write_all(text.as_bytes()))
         .with_context(|| format!("cannot create {}", path.display()))?;
+    let kept = ignored(directory, copied);
+    if !kept.is_empty() {
+        let lines = format!("{IGNORE_FILE}keep = {}\n", serde_json::json!(kept));
+        fs::write(&path, text.replacen(IGNORE_FILE, &lines, 1))
+            .with_context(|| format!("cannot write {}", path.display()))?;
+    }
     Ok(Outcome {
         file: path,
         created: true,
         kinds,
         warnings,
     })
+}
+
+/// The `copied` paths that Git ignores. Docker does not read its file, so the Dockerfile's image has them.
+fn ignored(directory: &Path, mut copied: Vec<String>) -> Vec<String> {
+    copied.retain(|path| !path.is_empty() && !path.contains(['*', '?']));
+    let project = Project::find(directory)
+        .ok()
+        .flatten()
+        .filter(|_| !copied.is_empty());
+    // The first deployment reports files that cannot be listed.
+    let listing = project.and_then(|project| Selection::of(&project).project().ok());
+    let excluded = listing.map(|listing| listing.excluded).unwrap_or_default();
+    let by_git = Vec::from_iter(
+        excluded
+            .iter()
+            .filter(|(_, why)| why.starts_with(".gitignore")),
+    );
+    copied.retain(|path| {
+        by_git
+            .iter()
+            .any(|(above, _)| Path::new(path).starts_with(above))
+    });
+    copied
 }
 
 /// Editors and unit tests need the adapter before the first build.

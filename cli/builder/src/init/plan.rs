@@ -24,6 +24,8 @@ pub(crate) struct Plan {
     pub(crate) text: String,
     /// What will not work, and what to change.
     pub(crate) warnings: Vec<String>,
+    /// The files and directories that the Dockerfile copies by name.
+    pub(crate) copied: Vec<String>,
 }
 
 impl Plan {
@@ -66,8 +68,15 @@ impl Plan {
                 .unwrap_or_default(),
             ..Draft::default()
         };
+        let mut copied = Vec::new();
         if let Some((handler, adapter)) = handler.zip(adapter) {
             let launch = Launch::read(tree, adapter, &handler.path);
+            let copies = launch.image.iter().flat_map(|image| &image.file.files);
+            copied.extend(
+                copies
+                    .filter(|one| !one.is_match)
+                    .map(|one| one.source.clone()),
+            );
             takeover::apply(
                 &Application {
                     tree,
@@ -95,6 +104,7 @@ impl Plan {
             kinds: Vec::from_iter(handler.map(|handler| handler.kind)),
             text: draft.render(handler, site.as_ref()),
             warnings: draft.warnings,
+            copied,
         };
         plan.warnings.extend(handlers.iter().skip(1).map(|Handler { kind, path, .. }| {
             format!("{path}: a project has one handler, so this {kind} application is left out; run `euston init` in its directory")
@@ -138,6 +148,7 @@ fn spin(tree: &Tree, directory_name: &str) -> anyhow::Result<Plan> {
         }
         .render(None, None),
         warnings: Vec::from_iter(env_file_warning(tree)),
+        copied: Vec::new(),
     })
 }
 

@@ -4,7 +4,7 @@ use euston_project::Adapter;
 
 use super::application::{Application, Started};
 use super::draft::Draft;
-use crate::launch::{Server, Step};
+use crate::launch::{DEFAULT_PORT, Server, Step};
 use crate::typescript::detect::started;
 use crate::{credentials, python, typescript};
 
@@ -97,7 +97,9 @@ fn take_server(
     // A port that only stands for `$PORT` is the platform's choice.
     let file = app.tree.text(place.split(':').next().unwrap_or_default());
     let is_fixed = |port: &u16| {
-        file.contains(&port.to_string()) || server.args.concat().contains(&port.to_string())
+        *port != DEFAULT_PORT
+            || file.contains(&port.to_string())
+            || server.args.concat().contains(&port.to_string())
     };
     draft.port = draft.port.or(server.port.filter(is_fixed));
     for (name, value) in &server.variables {

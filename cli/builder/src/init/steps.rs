@@ -1,10 +1,10 @@
 //! Names the `RUN` steps of a Dockerfile that the build does not replace.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use euston_project::Adapter;
 
-use super::application::Application;
+use super::application::{Application, Started};
 use super::draft::Draft;
 use crate::credentials::line;
 use crate::handler::{Build, shell_word};
@@ -51,6 +51,8 @@ const UNNEEDED_PACKAGES: &[&str] = &[
     "lib*",
     "netcat*",
     "shadow",
+    "gnupg*",
+    "apt-*",
     "gcompat",
     ".*",
 ];
@@ -120,6 +122,19 @@ const PIP: &[&str] = &[
     "build",
     "requirements",
 ];
+const NODE_TOOLS: &[&str] = &[
+    "add",
+    "npm",
+    "pnpm",
+    "yarn",
+    "corepack",
+    "pm2",
+    "nodemon",
+    "forever",
+    "typescript",
+    "ts-node",
+    "tsx",
+];
 /// Python's installers and servers.
 const PYTHON_TOOLS: &[&str] = &["pip", "pip3", "poetry", "uv", "pipenv", "pdm", "pipx"];
 const PYTHON_UNNEEDED: &[&str] = &[
@@ -144,19 +159,19 @@ const SELECTORS: &[&str] = &[
 const SHOWN_CHARS_MAX: usize = 160;
 
 pub(super) fn name_lost(app: &Application<'_>, draft: &mut Draft) {
-    let (mut lost, mut packages) = (
-        Vec::<(&str, Vec<String>)>::new(),
-        BTreeMap::<&str, Vec<&str>>::new(),
-    );
+    let (mut lost, mut packages) = (Vec::<(&str, Vec<String>)>::new(), Vec::new());
     for (step, is_final) in &app.launch.build {
         let name = step.program();
         if SYSTEM_INSTALLERS.contains(&name) {
-            packages
-                .entry(&step.place)
-                .or_default()
-                .extend(system_packages(step).filter(|_| *is_final));
+            packages.extend(
+                system_packages(step)
+                    .filter(|_| *is_final)
+                    .map(|name| (&step.place, name)),
+            );
         } else if app.adapter == Adapter::Python && is_python_installer(step) {
             name_python_packages(app, step, draft);
+        } else if name == "rm" && !app.adapter.builds_command() {
+            name_removed(app, step, draft);
         } else if !is_replaced(app, step, *is_final) {
             match lost.last_mut().filter(|(place, _)| *place == step.place) {
                 Some((_, commands)) => commands.push(line(&step.words)),
@@ -164,8 +179,10 @@ pub(super) fn name_lost(app: &Application<'_>, draft: &mut Draft) {
             }
         }
     }
-    for (place, names) in packages.iter().filter(|(_, names)| !names.is_empty()) {
-        let names = names.join(", ").replace(char::is_control, " ");
+    if let Some((place, _)) = packages.first() {
+        let names = Vec::from_iter(packages.iter().map(|(_, name)| *name))
+            .join(", ")
+            .replace(char::is_control, " ");
         draft.warn(format!(
             "{place}: a sandbox has no system packages, so code that uses these fails: {names}"
         ));
@@ -190,6 +207,24 @@ pub(super) fn name_lost(app: &Application<'_>, draft: &mut Draft) {
             let lines = String::from_iter(lines);
             draft.warn(format!("{}: these steps do not run; add those whose results the service needs to `command` under [build]{lines}", image.path));
         }
+    }
+}
+
+/// An interpreter's adapter copies the whole project.
+fn name_removed(app: &Application<'_>, step: &Step, draft: &mut Draft) {
+    let paths = operands(step).filter_map(|word| match word.starts_with('/') {
+        true => app.launch.moved_path(word),
+        false => step.path(word),
+    });
+    let exists = |path: &String| {
+        !path.is_empty() && (app.tree.has(path) || app.tree.below(path).next().is_some())
+    };
+    let paths = Vec::from_iter(paths.filter(exists)).join(", ");
+    if !paths.is_empty() {
+        draft.warn(format!(
+            "{}: its image lacks {paths}, but a pod gets that unless the ignore file lists it",
+            step.place
+        ));
     }
 }
 
@@ -232,8 +267,9 @@ fn is_replaced(app: &Application<'_>, step: &Step, is_final: bool) -> bool {
     match name {
         "go" | "xx-go" => app.adapter == Adapter::Go && GO.contains(&subcommand),
         "cargo" | "xx-cargo" => app.adapter == Adapter::Tokio && CARGO.contains(&subcommand),
-        "npm" | "pnpm" | "yarn" | "bun" => is_replaced_in_node(app, step),
-        "mkdir" if is_final => is_existing_directory(app, step),
+        "npm" | "pnpm" | "yarn" | "bun" => is_replaced_in_node(app, step, is_final),
+
+        // `name_directories` has those that matter.
         "mkdir" => true,
         _ if name.starts_with("python") && step.has_word(&["venv", "compileall", "ensurepip"]) => {
             true
@@ -252,7 +288,7 @@ fn is_replaced(app: &Application<'_>, step: &Step, is_final: bool) -> bool {
     }
 }
 
-fn is_replaced_in_node(app: &Application<'_>, step: &Step) -> bool {
+fn is_replaced_in_node(app: &Application<'_>, step: &Step, is_final: bool) -> bool {
     let words = Vec::from_iter(operands(step).filter(|word| *word != "run"));
     let (subcommand, directory) = (
         words.first().copied().unwrap_or_default(),
@@ -277,7 +313,14 @@ fn is_replaced_in_node(app: &Application<'_>, step: &Step) -> bool {
     });
     let is_global = step.has_word(&["-g", "--global", "global"]);
     match words[..] {
-        _ if is_global => true,
+        // The image has such a program for the service, unless it installs or starts that.
+        _ if is_global => {
+            !is_final
+                || words
+                    .iter()
+                    .skip(1)
+                    .all(|word| NODE_TOOLS.contains(&word.split('@').next().unwrap_or_default()))
+        }
         ["build"] => is_built || builds_site,
         // These are not in the lock file.
         ["install" | "i" | "add", _, ..]
@@ -295,19 +338,13 @@ fn is_replaced_in_node(app: &Application<'_>, step: &Step) -> bool {
     }
 }
 
-/// Whether it only creates directories that the project, a volume or every container has.
-pub(super) fn is_existing_directory(app: &Application<'_>, step: &Step) -> bool {
-    let image = app.launch.image.as_ref();
-    let exists = |word: &str| {
-        let path = step.image_path(word).unwrap_or_default();
-        let working_dir = image
-            .and_then(|image| image.file.config.working_dir.as_deref())
-            .unwrap_or("/");
-        let absolute = if word.starts_with('/') {
-            path
-        } else {
-            format!("/{}", join(working_dir, word))
-        };
+/// Names the directories that the image or its start creates, unless the project, a volume or every container has them.
+pub(super) fn name_directories(app: &Application<'_>, started: &Started, draft: &mut Draft) {
+    let (launch, image) = (&app.launch, app.launch.image.as_ref());
+    let working_dir = image
+        .and_then(|image| image.file.config.working_dir.as_deref())
+        .unwrap_or("/");
+    let exists = |path: &str| {
         let copies = image
             .iter()
             .flat_map(|image| &image.file.files)
@@ -316,17 +353,46 @@ pub(super) fn is_existing_directory(app: &Application<'_>, step: &Step) -> bool 
             .iter()
             .flat_map(|image| &image.details.volumes)
             .map(|(_, path)| path);
-        let inner = app
-            .launch
-            .moved_path(&absolute)
-            .or(step.path(word).filter(|_| image.is_none()));
-        is_within(working_dir, &absolute)
-            || absolute == "/tmp"
-            || copies.chain(volumes).any(|path| is_within(path, &absolute))
-            || !app.adapter.builds_command()
-                && inner.is_some_and(|path| app.tree.below(&path).next().is_some())
+        let inner = launch
+            .moved_path(path)
+            .filter(|_| !app.adapter.builds_command());
+        is_within(working_dir, path)
+            || path == "/tmp"
+            || copies.chain(volumes).any(|own| is_within(own, path))
+            || inner.is_some_and(|inner| app.tree.below(&inner).next().is_some())
     };
-    step.program() == "mkdir" && operands(step).all(exists)
+    // The steps of a build have no paths in the image.
+    let built = launch
+        .build
+        .iter()
+        .filter(|(_, is_final)| *is_final)
+        .map(|(step, _)| (step, Some(working_dir)));
+    let others = started
+        .others
+        .iter()
+        .chain(launch.workers.iter().flat_map(|(_, steps)| steps));
+    let (mut place, mut paths) = (None, BTreeSet::new());
+    for (step, directory) in built
+        .chain(others.map(|step| (step, None)))
+        .filter(|(step, _)| step.program() == "mkdir")
+    {
+        for word in operands(step).filter(|word| word.parse::<u16>().is_err()) {
+            let path = match directory.filter(|_| !word.starts_with('/')) {
+                _ if word.starts_with('$') => Some(word.to_owned()),
+                Some(directory) => Some(format!("/{}", join(directory, word))),
+                None => step.image_path(word),
+            };
+            let path = path.unwrap_or_else(|| word.to_owned());
+            if !exists(&path) {
+                place.get_or_insert(&step.place);
+                paths.insert(app.pod_path(&path).replace(char::is_control, " "));
+            }
+        }
+    }
+    if let Some(place) = place {
+        let paths = Vec::from_iter(paths).join(", ");
+        draft.warn(format!("{place}: no `mkdir` runs, so a pod lacks {paths}. Create such a directory in the code, or mount it under [volumes] if its files must last"));
+    }
 }
 
 fn is_python_installer(step: &Step) -> bool {

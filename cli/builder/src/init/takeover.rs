@@ -20,6 +20,7 @@ pub(super) fn apply(app: &Application<'_>, draft: &mut Draft) {
     };
     variables::take_over(app, &started, draft);
     commands::take_over(app, &started, draft);
+    steps::name_directories(app, &started, draft);
     if let Some(image) = &launch.image {
         copies::take_over(app, image, &started, draft);
         steps::name_lost(app, draft);
@@ -69,7 +70,9 @@ fn name_other_instructions(app: &Application<'_>, image: &Image, draft: &mut Dra
 }
 
 fn name_other_dockerfiles(app: &Application<'_>, draft: &mut Draft) {
-    let candidates = docker::candidates(app.tree, app.adapter, &app.handler.path);
+    let mut candidates = docker::candidates(app.tree, app.adapter, &app.handler.path);
+    let first = candidates.first().copied();
+    candidates.retain(|path| Some(*path) == first || docker::has_start(app.tree.text(path)));
     match candidates.split_first() {
         Some((_, [])) => {}
         Some((first, others)) => {

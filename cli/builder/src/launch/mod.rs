@@ -1,7 +1,8 @@
 //! What a project's Procfile, Dockerfile and start scripts run, for every language. No I/O.
 //!
-//! `script` follows wrappers and scripts down to simple commands, and `paths` finds the project's file for a path in an image.
+//! `script` follows wrappers, scripts and process managers down to simple commands, and `paths` finds the project's file for a path in an image.
 
+mod managers;
 mod paths;
 mod procfile;
 mod script;
@@ -14,6 +15,7 @@ use std::rc::Rc;
 
 use euston_project::Adapter;
 
+pub(crate) use self::managers::{ini_entries, is_uwsgi_command};
 use self::paths::Paths;
 use self::script::Shell;
 pub(crate) use self::server::{Migration, Server};

@@ -1,10 +1,12 @@
 //! Follows a command through wrappers, the project's shell scripts and the scripts of a `package.json`.
 
 use std::mem::take;
+use std::path::Path;
 use std::rc::Rc;
 
 use serde_json::Value;
 
+use super::managers::{self, Managed};
 use super::paths::{Paths, resolve};
 use super::step::{Step, Variable, Variables};
 use super::{DEFAULT_PORT, wrappers};
@@ -29,6 +31,8 @@ struct Scope {
     is_background: bool,
     needs_shell: bool,
     package_script: Option<String>,
+    /// The directory of the running script in the image.
+    script_dir: Option<String>,
 }
 
 pub(super) struct Shell<'a> {
@@ -82,7 +86,7 @@ impl<'a> Shell<'a> {
     }
 
     pub(super) fn run_words(&mut self, place: &str, words: Vec<String>) -> Vec<Step> {
-        let words = words.iter().map(|word| word.replace('\0', "")).collect();
+        let words = words.iter().map(|word| shell::literal(word)).collect();
         self.command(
             place,
             Command {
@@ -105,7 +109,13 @@ impl<'a> Shell<'a> {
     }
 
     fn value(&self, word: &str) -> Option<String> {
+        if let Some(rest) = shell::after_own_directory(word) {
+            return Some(self.scope.script_dir.clone()? + &self.value(&rest)?);
+        }
         shell::expand(word, |name| {
+            if name == shell::ARGUMENTS {
+                return Some(Some(self.scope.arguments.join(" ")));
+            }
             let variable = self.scope.local.get(name).or(self.scope.exported.get(name));
             if let Ok(number @ 1..) = name.parse::<usize>() {
                 return self.scope.arguments.get(number - 1).cloned().map(Some);
@@ -203,8 +213,7 @@ impl<'a> Shell<'a> {
                 continue;
             }
             match self.value(word) {
-                // A variable alone is usually a list of options.
-                Some(value) if written.starts_with('$') && written != *word => {
+                Some(value) if shell::is_split(word) => {
                     values.extend(value.split_whitespace().map(str::to_owned));
                 }
                 Some(value) => values.push(value),
@@ -244,7 +253,7 @@ impl<'a> Shell<'a> {
         let is_sourced = words
             .first()
             .is_some_and(|word| word == "." || word == "source");
-        if words.is_empty() || wrappers::has_no_effect(&words) && !command.writes_file {
+        if words.is_empty() || wrappers::has_no_effect(&words) && !command.has_output {
         } else if words[0] != rest[0] && wrappers::length(&words).is_some() {
             // The arguments of a script may start with a wrapper.
             self.command(place, Command { words, ..command });
@@ -259,7 +268,7 @@ impl<'a> Shell<'a> {
                 },
             );
         } else if !self.follow(place, &words)
-            && (!command.is_auxiliary || words.concat().contains("migrat"))
+            && (!command.is_condition || words.concat().contains("migrat"))
         {
             let mut step = self.step(place, words);
             step.needs_shell |= !is_known;
@@ -306,7 +315,28 @@ impl<'a> Shell<'a> {
             self.script(script, &|_| place.to_owned());
             return true;
         }
+        if let Some((scripts, is_parallel)) =
+            managers::of_script_runner(words).filter(|_| self.follows_scripts)
+        {
+            self.scripts += 1;
+            self.scope.is_background |= is_parallel;
+            scripts
+                .iter()
+                .for_each(|script| self.script(script, &|_| place.to_owned()));
+            return !scripts.is_empty();
+        }
         match (name, rest) {
+            ("eval", _) if !rest.concat().contains('$') => {
+                self.scripts += 1;
+                self.script(&rest.join(" "), &|_| place.to_owned());
+                true
+            }
+            ("supervisord", _) => self.managed(words, managers::of_supervisord) > 0,
+            // It is also the server.
+            ("uwsgi", _) => {
+                self.managed(words, managers::of_uwsgi);
+                false
+            }
             ("." | "source", [path, ..]) if file_name(path) == "activate" => true,
             ("." | "source", [path, rest @ ..]) => self.file(place, path, rest),
             ("npm" | "pnpm" | "yarn" | "bun", rest) if self.follows_scripts => {
@@ -314,6 +344,27 @@ impl<'a> Shell<'a> {
             }
             _ => self.file(place, &words[0], rest),
         }
+    }
+
+    /// Runs the commands in the configuration file of a process manager, and returns their number.
+    fn managed(&mut self, words: &[String], read: fn(&str) -> Vec<Managed>) -> usize {
+        let (tree, step) = (self.tree, self.step("", Vec::new()));
+        let mut paths = words[1..]
+            .iter()
+            .filter_map(|word| step.path(word.rsplit('=').next()?));
+        let Some((path, text)) = paths.find_map(|path| tree.0.get_key_value(&path)) else {
+            return 0;
+        };
+        self.scripts += 1;
+        let all = read(text);
+        for one in &all {
+            let outer = self.scope.clone();
+            self.scope.is_background = one.is_background;
+            self.scope.is_conditional |= one.is_conditional;
+            self.script(&one.script, &|_| format!("{path}:{}", one.line));
+            self.scope = outer;
+        }
+        all.len()
     }
 
     fn file(&mut self, place: &str, word: &str, arguments: &[String]) -> bool {
@@ -338,6 +389,8 @@ impl<'a> Shell<'a> {
         };
         self.scripts += 1;
         self.scope.arguments = arguments.to_vec();
+        let own = self.step(place, Vec::new()).image_path(word);
+        self.scope.script_dir = own.map(|own| resolve(&own, ".."));
         self.script(text, &|line| format!("{path}:{line}"));
         true
     }
@@ -390,7 +443,13 @@ impl<'a> Shell<'a> {
         let Some(directory) = self.step("", Vec::new()).directory() else {
             return false;
         };
-        let path = join(&directory, "package.json");
+        // A package manager also looks in the directories above.
+        let mut manifests = Path::new(&directory)
+            .ancestors()
+            .filter_map(|one| Some(join(one.to_str()?, "package.json")));
+        let Some(path) = manifests.find(|path| self.tree.has(path)) else {
+            return false;
+        };
         let manifest = serde_json::from_str::<Value>(self.tree.text(&path)).unwrap_or_default();
         let script = |prefix| manifest["scripts"][format!("{prefix}{name}")].as_str();
         // The deployment runs `build`.

@@ -4,11 +4,11 @@ use crate::tree::file_name;
 
 /// Commands of a shell, and those that only print, wait, or set what a sandbox lacks, such as owners.
 const WITHOUT_EFFECT: &[&str] = &[
-    ":", "[", "[[", "test", "true", "false", "set", "shopt", "shift", "unset", "trap", "wait",
-    "exit", "return", "break", "continue", "read", "command", "which", "type", "echo", "printf",
-    "cat", "ls", "pwd", "date", "id", "whoami", "printenv", "sleep", "umask", "ulimit", "chown",
-    "chgrp", "chmod", "useradd", "adduser", "usermod", "groupadd", "addgroup", "groupmod",
-    "getent", "setcap", "kill",
+    ":", "[", "[[", "test", "true", "false", "set", "shopt", "shift", "unset", "readonly", "local",
+    "declare", "trap", "wait", "exit", "return", "break", "continue", "read", "command", "which",
+    "type", "echo", "printf", "cat", "ls", "pwd", "date", "id", "whoami", "printenv", "sleep",
+    "umask", "ulimit", "chown", "chgrp", "chmod", "useradd", "adduser", "usermod", "groupadd",
+    "addgroup", "groupmod", "getent", "setcap", "kill",
 ];
 
 pub(super) fn has_no_effect(words: &[String]) -> bool {

@@ -60,12 +60,15 @@ pub(crate) fn in_pod(tree: &Tree, step: &Step) -> Result<Vec<String>, &'static s
     Ok(words)
 }
 
-/// Whether a list of the project's packages has this one.
+/// Whether the build installs a package.
 pub(crate) fn is_listed(tree: &Tree, package: &str) -> bool {
     let normal = |name: &str| name.to_lowercase().replace('_', "-");
+    // Other lists are for development, unless this one includes them.
+    let main = tree.text("requirements.txt");
     let is_list = |path: &str| {
-        LISTS.contains(&file_name(path))
-            || extension(path) == "txt" && path.contains("requirements")
+        LISTS.contains(&path)
+            || path == "requirements.txt"
+            || extension(path) == "txt" && main.contains(path)
     };
     let lines = tree
         .0

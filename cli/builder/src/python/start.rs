@@ -1,7 +1,7 @@
 //! Finds the server among the commands that start a Python application, and reads its options.
 
-use crate::launch::{Server, Step};
-use crate::tree::{Tree, extension, file_name, is_comment, join};
+use crate::launch::{Server, Step, ini_entries, is_uwsgi_command};
+use crate::tree::{Tree, extension, file_name, join};
 
 /// Servers whose argument is `MODULE[:ATTRIBUTE]`, by the names of their modules.
 pub(super) const SERVERS: &[&str] = &[
@@ -146,7 +146,11 @@ fn read_options(tree: &Tree, step: &Step, server: &mut Server) {
             .chain(&operands)
             .find_map(|word| tree.0.get(word).or(tree.0.get(&step.path(word)?)));
         options.retain(|(key, _)| key != "ini" || file.is_none());
-        options.extend(file.iter().flat_map(|text| ini_options(text)));
+        let entries = file.iter().flat_map(|text| ini_entries(text));
+        // The commands in the file are steps of their own.
+        let entries = entries
+            .filter(|(_, key, value)| !key.starts_with('[') && !is_uwsgi_command(key, value));
+        options.extend(entries.map(|(_, key, value)| (key.to_owned(), value.to_owned())));
     }
     let call = if step.has_word(&["--factory", "--call"]) {
         "()"
@@ -167,12 +171,13 @@ fn read_options(tree: &Tree, step: &Step, server: &mut Server) {
             "app" => server.targets.push(value.clone()),
             "w" | "module" | "wsgi" | "wsgi-file" => server.targets.push(target(value, call)),
             "http" | "http-socket" => server.port = server.port.or(value.rsplit(':').next().and_then(|port| port.parse().ok())),
-            "chdir" | "app-dir" | "pythonpath" if value == "." => {}
+            "chdir" | "app-dir" | "pythonpath" if step.path(value).as_deref() == Some("") => {}
+"threads" if value == "1" => {}
             key if KEPT.contains(&key) && ["gunicorn", "uvicorn"].contains(&name) => {
                 kept.extend([format!("--{key}"), value.clone()]);
             }
             "threads" => server.warnings.push(format!(
-                "{place}: there are no {value:?} threads, so a process serves one blocking request at a time; raise `workers` under [sandbox] if requests wait"
+                "{place}: the server's threads are not taken over, so a process serves one blocking request at a time; raise `workers` under [sandbox] if requests wait"
             )),
             "c" | "config" => server.warnings.push(settings_warning(value)),
             key if IMPLIED.iter().any(|one| key == *one || one.ends_with('-') && key.starts_with(one)) => {}
@@ -268,15 +273,6 @@ fn split(words: &[String], program: &str) -> (Vec<(String, String)>, Vec<String>
         options.push((key.to_owned(), value.unwrap_or_default().to_owned()));
     }
     (options, operands)
-}
-
-/// The lines of uWSGI's configuration file are its options.
-fn ini_options(text: &str) -> impl Iterator<Item = (String, String)> {
-    let lines = text
-        .lines()
-        .filter(|line| !is_comment(line) && !line.starts_with([';', '#']));
-    let pairs = lines.filter_map(|line| line.split_once('='));
-    pairs.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()))
 }
 
 /// The program's name, or the module of `python -m`.

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::frameworks;
 use super::start::{self, Start};
 use crate::handler::{
     Build, Handler, Limit, NO_WEBSOCKETS, USE_WORKERS, code_warnings, package_warnings, shell_word,
@@ -27,6 +28,12 @@ const FRAMEWORKS: &[(&[&str], &str)] = &[
         "Fastify",
     ),
     (&["new Koa", "new koa"], "Koa"),
+];
+const SERVER_PACKAGES: &[(&str, &str)] = &[
+    ("express", "Express"),
+    ("fastify", "Fastify"),
+    ("koa", "Koa"),
+    ("@hapi/hapi", "Node.js"),
 ];
 const SQLITE_FILES: &str =
     "name its SQLite file under [stores], as in `sqlite-files = { \"FILE\" = \"default\" }`";
@@ -162,9 +169,13 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     let launched = launch
         .starts()
         .find_map(|steps| start::server(tree, steps)?.targets.pop());
+    let member =
+        || generating_member(tree, &packages).filter(|_| candidates.clone().next().is_none());
     let directory = launched
         .as_ref()
-        .map_or("", |entry| start::owner(tree, entry));
+        .map(|entry| start::owner(tree, entry))
+        .or_else(member)
+        .unwrap_or_default();
     let candidates = candidates.filter(|(_, path, _)| is_within(path, directory));
     let found = candidates.min().map(|(_, path, kind)| (path, kind));
     let manifest = join(directory, "package.json");
@@ -179,7 +190,7 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
             &*manifest,
             other_server(tree, &start, &sources).or(launched.as_ref().map(|_| "Node.js"))?,
         ),
-        _ => found?,
+        _ => found.or_else(|| guessed(tree, first?))?,
     };
     let package = packages
         .iter()
@@ -198,6 +209,11 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
         directory => Some(format!("{BUILD} {}", shell_word(directory))),
     });
     let mut entry = path.to_owned();
+    if start.is_none() && found.is_none() {
+        warnings.push(format!(
+            "{path}: found no code that creates the server, so this file is a guess; check `entry`"
+        ));
+    }
     if let Some(start) = start {
         entry = start.entry;
         warnings.extend(start.warnings);
@@ -228,6 +244,35 @@ pub(crate) fn started<'a>(tree: &'a Tree, handler: &Handler) -> Option<(Package<
         let start = Start::read(tree, &launch, &package)?;
         (start.entry == *entry).then_some((package, start))
     })
+}
+
+/// The directory of the first package of a workspace whose framework generates a server.
+fn generating_member<'a>(tree: &Tree, packages: &[Package<'a>]) -> Option<&'a str> {
+    let is_other = |directory: &str| {
+        directory
+            .split('/')
+            .any(|name| ["docs", "example", "examples"].contains(&name))
+    };
+    let mut members = packages
+        .iter()
+        .filter(|one| frameworks::is_workspace(tree) && !is_other(one.directory));
+    Some(
+        members
+            .find(|one| frameworks::server(tree, one).is_some())?
+            .directory,
+    )
+}
+
+/// The main file of a package that has a `start` script, and a server among its dependencies. Another library may create that.
+fn guessed<'a>(tree: &'a Tree, package: &Package<'_>) -> Option<(&'a str, &'static str)> {
+    package.script("start")?;
+    let (_, kind) = SERVER_PACKAGES
+        .iter()
+        .find(|(name, _)| package.json["dependencies"].get(name).is_some())?;
+    let (path, _) = tree
+        .0
+        .get_key_value(&join(package.directory, package.json["main"].as_str()?))?;
+    Some((path, kind))
 }
 
 /// The kind of a server whose code creates no known application.

@@ -47,6 +47,10 @@ pub(super) fn server(tree: &Tree, package: &Package<'_>) -> Option<Generated> {
     with_client(package, &files)
 }
 
+pub(super) fn is_workspace(tree: &Tree) -> bool {
+    tree.has("pnpm-workspace.yaml") || tree.text("package.json").contains("\"workspaces\"")
+}
+
 /// Next.js serves its own files, because its `proxy.ts` may protect them.
 fn next(tree: &Tree, package: &Package<'_>, files: &Files<'_>) -> Generated {
     let output = files.iter().find_map(|(_, text)| setting(text, "distDir"));
@@ -54,9 +58,11 @@ fn next(tree: &Tree, package: &Package<'_>, files: &Files<'_>) -> Generated {
         package.directory,
         &format!("{}/standalone", output.unwrap_or(".next")),
     );
-    let is_workspace =
-        tree.has("pnpm-workspace.yaml") || tree.text("package.json").contains("\"workspaces\"");
-    let inner = if is_workspace { package.directory } else { "" };
+    let inner = if is_workspace(tree) {
+        package.directory
+    } else {
+        ""
+    };
     Generated {
         kind: "Next.js",
         entry: join(&join(&root, inner), "server.js"),

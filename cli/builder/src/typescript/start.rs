@@ -216,9 +216,15 @@ fn read_pm2(step: &Step, path: Option<&str>, text: &str, server: &mut Server) {
             .warnings
             .extend(server.workers.is_none().then(warning));
     }
-    if let Some(path) = path.filter(|_| {
-        text.contains("env") || text.contains("args") || text.matches("script").count() > 1
-    }) {
+    let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let has_variables = words.any(|word| {
+        word != "NODE_ENV"
+            && word.len() > 2
+            && word.chars().all(|c| c.is_ascii_uppercase() || c == '_')
+    });
+    if let Some(path) = path
+        .filter(|_| has_variables || text.contains("args") || text.matches("script").count() > 1)
+    {
         server.warnings.push(format!("{path}: only its first script and its instances are taken over; set its variables under [env], its arguments as `args`, and further applications under [[workers]]"));
     }
 }

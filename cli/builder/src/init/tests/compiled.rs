@@ -47,6 +47,7 @@ fn only_a_command_line_that_starts_the_program_is_kept() {
             0,
         ),
         ("ENV PORT=81\nCMD A=1 /a -p $PORT", "|/a,-p,81", 0),
+        ("ENV A=\"b c\"\nCMD /a $A \"$A\"", "|/a,b,c,b c", 0),
         ("CMD /a -name $NAME", "|/a", 1),
         ("CMD /a -password hunter2", "|/a", 1),
         ("CMD dumb-init --rewrite 15:3 a", "|", 1),
@@ -88,6 +89,39 @@ fn the_programs_other_commands_follow_its_entrypoint() {
     );
     assert_eq!(file.port, Some(8080));
     assert_named(&warnings, &["goose run", "db/Dockerfile: it was not read"]);
+}
+
+#[test]
+fn a_script_may_assemble_its_command() {
+    let script = "#!/bin/sh\nHERE=$(cd \"$(dirname \"$0\")\" && pwd)\nLINE=\"$HERE/shop $*\"\nreadonly LINE\neval \"exec $LINE\"";
+    let dockerfile = "FROM golang\nCOPY run /srv/\nENTRYPOINT [\"/srv/run\"]\nCMD [\"-v\"]";
+    let (file, warnings) = settings(&[
+        ("go.mod", "module shop"),
+        ("main.go", &main_file(SERVER)),
+        ("run", script),
+        ("Dockerfile", dockerfile),
+    ]);
+    assert_eq!(
+        [file.image.entrypoint, file.image.cmd],
+        [["/srv/shop"], ["-v"]]
+    );
+    assert_named(&warnings, &[]);
+}
+
+#[test]
+fn of_several_dockerfiles_the_one_that_starts_a_server_is_read() {
+    for (path, text) in [
+        ("docker/Dockerfile", "FROM a\nRUN make\nEXPOSE 90"),
+        ("pack/image/Dockerfile", "FROM golang\nEXPOSE 90"),
+    ] {
+        let (file, _) = settings(&[
+            ("go.mod", ""),
+            ("main.go", &main_file(SERVER)),
+            ("pack/Dockerfile", "FROM golang"),
+            (path, text),
+        ]);
+        assert_eq!(file.port, Some(90), "{path}");
+    }
 }
 
 #[test]

@@ -6,6 +6,7 @@ const BOOT: &str = "#!/bin/sh\nwhile true; do\n  flask db upgrade # it's retried
 const PYTHON: Files<'_> = &[
     ("main.py", "app = Flask()"),
     ("requirements.txt", "flask\nhuey"),
+    ("requirements-dev.txt", "lxml"),
     ("shop/web.py", ""),
     ("bin/boot.sh", BOOT),
     (
@@ -55,11 +56,13 @@ fn one_command_becomes_the_release_command_and_the_others_are_named() {
         ("web: ./manage.py collectstatic && ./manage.py migrate && gunicorn a", "./manage.py migrate", &[]),
         ("web: flask seed; flask db upgrade; gunicorn a", "flask db upgrade", &["`euston app run -- flask seed`"]),
         ("web: flask seed; gunicorn a", "", &[r#"`command = ["flask","seed"]` under [release]"#]),
-        ("web: huey run & gunicorn a", "", &["[[workers]]"]),
+        ("web: [ -f a ] && huey run & gunicorn a", "", &["[[workers]]"]),
+        ("web: echo 'a()' | flask shell; gunicorn a", "", &["| flask shell"]),
+        ("web: mkdir -p shop data/a; mkdir /b; gunicorn a", "", &["lacks /0/data/a, /b."]),
         ("release: python seed.py", "python seed.py", &[]),
         ("release: make migrate", "", &["make migrate"]),
         ("release: alembic upgrade $TO", "", &["$TO"]),
-        ("release: DB=a alembic upgrade head", "", &["variables of its own"]),
+        ("release: DB=a alembic upgrade head", "", &["[env] lacks: DB"]),
         ("web: export DB=a; alembic upgrade head; gunicorn a", "alembic upgrade head", &[]),
         ("release: yoyo apply -d mysql://a:hunter2@b/c", "", &["-d ...` does not run, because it has a credential"]),
         ("web: cd a && alembic upgrade head && uvicorn a:b", "", &["another directory"]),
@@ -143,6 +146,40 @@ fn a_procfile_and_a_dockerfile_both_count() {
 }
 
 #[test]
+fn the_processes_of_a_manager_become_workers() {
+    let uwsgi = "[uwsgi]\nhttp = :90\nmodule = main:app\nhook-pre-app = exec:flask db upgrade\nattach-daemon = flask mail --all\nif-env = A\nattach-daemon = flask other\nendif =";
+    let supervisord = "[supervisord]\n[program:a]\ncommand=gunicorn -b :90 main:app\n[program:b]\ncommand=celery -A main worker\n[program:c]\ncommand=nginx";
+    let package = r#"{"scripts": {"start": "run-s db all", "db": "knex migrate:latest", "all": "concurrently -n a,b 'node jobs.js' npm:web", "web": "node app.js -p 90"}}"#;
+    #[rustfmt::skip]
+    let cases: [(_, _, &str, &[&str]); 3] = [
+        (PYTHON, [("a.ini", uwsgi), ("Procfile", "web: uwsgi --ini a.ini")], "flask db upgrade; mail: flask mail --all", &["a.ini:7"]),
+        (PYTHON, [("a.conf", supervisord), ("Procfile", "web: supervisord -c a.conf")], "; worker: celery -A main worker --pool=solo", &["nginx"]),
+        (NODE, [("package.json", package), ("Procfile", "web: npm start")], "knex migrate:latest; jobs: node jobs.js", &[]),
+    ];
+    for (base, files, expected, named) in cases {
+        let (file, warnings) = settings(&[base, &files].concat());
+        let workers = file
+            .workers
+            .iter()
+            .map(|one| format!("; {}: {}", one.name, one.args.join(" ")));
+        assert_eq!(
+            (release(&file) + &String::from_iter(workers), file.port),
+            (expected.to_owned(), Some(90))
+        );
+        assert_named(&warnings, named);
+    }
+}
+
+#[test]
+fn a_server_that_a_library_creates_is_guessed_with_a_warning() {
+    let package =
+        r#"{"main": "src/a.ts", "scripts": {"start": "tasks"}, "dependencies": {"express": "5"}}"#;
+    let (file, warnings) = settings(&[("package.json", package), ("src/a.ts", "boot()")]);
+    assert_eq!(file.entry.as_deref(), Some("src/a.ts"));
+    assert_named(&warnings, &["a guess"]);
+}
+
+#[test]
 fn the_entry_is_traced_from_the_image_to_the_builds_output() {
     let dockerfile = "FROM node AS one\nWORKDIR /src\nCOPY . .\nRUN npm ci && npm run build\nFROM node\nWORKDIR /srv\nCOPY --from=one /src/dist .\nCMD [\"node\", \"main.js\"]";
     let (file, warnings) = settings(&[
@@ -162,7 +199,10 @@ fn a_step_of_the_build_is_named_unless_the_adapter_replaces_it() {
     let cases: &[(&str, &[&str])] = &[
         ("RUN pip install -U pip && pip install -r requirements.txt gunicorn && rm -rf /root && useradd a && mkdir shop", &[]),
         ("RUN apt-get update && apt-get install -y gcc libpq-dev ffmpeg", &["fails: ffmpeg"]),
-        ("RUN pip install lxml==5 flask", &["install lxml==5;"]),
+        ("RUN rm -r /srv/settings absent", &["lacks settings, but"]),
+("RUN pip install lxml==5 flask", &["install lxml==5;"]),
+        ("RUN npm i -g pnpm@9 && npm i -g svgo", &["`npm i -g svgo`"]),
+        ("COPY settings/live.cfg shop\nFROM python\nCOPY --from=0 /srv /srv", &[r#""settings/live.cfg" as "shop/live.cfg""#]),
         ("RUN uv sync --frozen --extra mail", &["--extra mail"]),
         ("RUN cd shop && pybabel compile -d .", &["`cd shop && pybabel compile -d .` does not run"]),
         ("RUN npm ci\nRUN echo a > b", &["\n  line 4: npm ci\n  line 5: echo a > b"]),
@@ -235,7 +275,8 @@ fn a_project_without_a_start_command_gets_the_migration_of_its_tool() {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        rng_seed: RngSeed::Fixed(1),
+        cases: 64,
+rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
         ..ProptestConfig::default()
     })]

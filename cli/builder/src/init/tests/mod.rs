@@ -286,6 +286,17 @@ fn a_stock_framework_gets_its_server_unless_it_is_configured_as_static() {
 }
 
 #[test]
+fn the_framework_of_a_workspace_gets_its_server() {
+    let package = r#"{"scripts": {"build": "next build"}, "dependencies": {"next": "16"}}"#;
+    let files = [
+        ("package.json", r#"{"workspaces": ["*"]}"#),
+        ("docs/package.json", package),
+        ("web/package.json", package),
+    ];
+    check_entry(&files, "Next.js", "web/.next/standalone/web/server.js");
+}
+
+#[test]
 fn every_project_follows_its_ignore_file_and_an_interpreted_one_its_own_tools() {
     for (file, installs) in [
         (("main.py", FASTAPI), true),
@@ -296,7 +307,7 @@ fn every_project_follows_its_ignore_file_and_an_interpreted_one_its_own_tools() 
         let (file, _) = settings(&[file]);
         assert_eq!(
             (file.follows_ignore_file, file.packages.installs_project),
-            (true, installs)
+            (Some(true), installs)
         );
     }
 }
@@ -479,6 +490,25 @@ fn a_second_run_only_installs_the_adapter() {
     init();
     assert_eq!(fs::read_to_string(&file).unwrap(), edited);
     assert!(dir.join(".euston/python/build.py").is_file());
+}
+
+#[test]
+fn an_ignored_file_is_kept_if_the_dockerfile_names_it() {
+    let temp = tempfile::tempdir().unwrap();
+    for (path, text) in [
+        ("app.js", HONO),
+        ("places.json", ""),
+        ("notes.json", ""),
+        (".gitignore", "*.json"),
+        (
+            "Dockerfile",
+            "FROM node\nCOPY . .\nCOPY app.js places.json ./",
+        ),
+    ] {
+        fs::write(temp.path().join(path), text).unwrap();
+    }
+    let text = fs::read_to_string(run(temp.path()).unwrap().file).unwrap();
+    assert_eq!(File::parse(&text).unwrap().kept, ["places.json"]);
 }
 
 proptest! {

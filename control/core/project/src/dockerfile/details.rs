@@ -21,6 +21,8 @@ pub struct Details {
     pub steps: BTreeMap<usize, BuildStep>,
     /// The copies whose source is not in the context.
     pub products: Vec<Product>,
+    /// The copies with which an earlier stage puts a file of the context elsewhere in its copy of that: the line, the source and the target.
+    pub overlays: Vec<(usize, String, String)>,
     /// Absolute paths, each with its line.
     pub volumes: Vec<(usize, String)>,
     /// The line of a `USER` other than root.

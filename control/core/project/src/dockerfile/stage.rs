@@ -85,6 +85,8 @@ pub(super) struct Stage {
     ports: Vec<u16>,
     transfers: Vec<Transfer>,
     pub(super) programs: Vec<GoProgram>,
+    /// As [`Details::overlays`], for this stage.
+    overlays: Vec<(usize, String, String)>,
     /// Without its programs and products.
     details: Details,
     warnings: Vec<(usize, String)>,
@@ -186,6 +188,11 @@ impl Stage {
     }
 
     fn depend_on(&mut self, other: &Self) {
+        for overlay in other.overlays.iter().chain(&other.details.overlays) {
+            if !self.details.overlays.contains(overlay) {
+                self.details.overlays.push(overlay.clone());
+            }
+        }
         for (line, step) in &other.details.steps {
             let earlier = || BuildStep {
                 is_final: false,
@@ -325,8 +332,12 @@ impl Stage {
             self.programs.extend(copies);
             self.programs.truncate(PROGRAMS_MAX);
             let paths = matches.unwrap_or_else(|| [path].into());
-            let is_directory =
-                target.ends_with('/') || paths.len() > 1 || self.is_directory(&directory);
+            let is_directory = target.ends_with('/')
+                || paths.len() > 1
+                || self.is_directory(&directory)
+                || self
+                    .origin(&directory, context)
+                    .is_some_and(|path| context.entries.get(&path) == Some(&Entry::Directory));
             for path in paths {
                 let source = match from {
                     Some(_) => stage.and_then(|stage| stage.origin(&path, context)),
@@ -344,6 +355,9 @@ impl Stage {
                         true => resolve(&directory, file_name(&path)),
                         false => directory.clone(),
                     };
+                if from.is_none() && !is_match && entry == Some(&Entry::File) {
+                    self.note_overlay(line, &path[1..], &destination, context);
+                }
                 self.transfers.push(Transfer {
                     line,
                     source: entry.and(source),
@@ -353,6 +367,15 @@ impl Stage {
                     is_match,
                 });
             }
+        }
+    }
+
+    fn note_overlay(&mut self, line: usize, source: &str, destination: &str, context: &Context) {
+        let directory = self.origin(&resolve(destination, ".."), context);
+        let target =
+            directory.map(|directory| resolve(&directory, file_name(destination))[1..].to_owned());
+        if let Some(target) = target.filter(|target| target != source) {
+            self.overlays.push((line, source.to_owned(), target));
         }
     }
 
