@@ -118,8 +118,7 @@ def install(toolchain: Toolchain, project: Manifest) -> str:
     remove(SITE)
     SITE.mkdir(parents=True)
     command: list[str | Path] = ["install", "--no-deps", "--link-mode", "copy", "--target", SITE, "--editable", "."]
-    # uv would use its cached wheel, and run no hook. Unlike --refresh, this option works offline.
-    command += ["--reinstall", "--python-version", python_version(project.requires_python), *wheels.find_links(), *build_constraints()]
+    command += ["--python-version", python_version(project.requires_python), *wheels.find_links(), *build_constraints()]
     result = toolchain.uv(command)
     if result.returncode == 0:
         relocate(SITE, Path.cwd())
