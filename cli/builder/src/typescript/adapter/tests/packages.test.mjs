@@ -11,6 +11,7 @@ import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { ADAPTER } from "../build/install.mjs";
 import { isNamed, pnpmPatterns } from "../build/packages/patterns.mjs";
+import { packageOf } from "../build/packages/workspace.mjs";
 import { pathWith, RELEASES } from "./managers.mjs";
 
 const home = realpathSync(mkdtempSync(join(tmpdir(), "euston-typescript-")));
@@ -33,7 +34,7 @@ const server = createServer(({ url }, response) => response.writeHead(responses.
 await once(server.listen(0, "127.0.0.1"), "listening");
 server.unref();
 const registry = `http://127.0.0.1:${server.address().port}`;
-for (const [name, more] of Object.entries({ plain: {}, listed: { scripts: logging("listed", "postinstall") }, unlisted: { scripts: logging("unlisted", "install"), dependencies: { listed: "1.0.0" } } })) {
+for (const [name, more] of Object.entries({ plain: {}, next: {}, listed: { scripts: logging("listed", "postinstall") }, unlisted: { scripts: logging("unlisted", "install"), dependencies: { listed: "1.0.0" } } })) {
   const versions = ["1.0.0", "1.1.0"].map((version) => {
     write(home, { "package/package.json": { name, version, ...more }, "package/index.js": `module.exports = "${version}";` });
     const archive = execFileSync("tar", ["-czf", "-", "package"], { cwd: home, timeout: 60_000 });
@@ -169,6 +170,35 @@ test("a released project is installed as before, and is warned only of a differe
     const result = await new Project(files).succeed(line);
     assert.deepEqual([/warning: with `install = "project"` under .* would (.*)/.exec(result.said)?.[1], result.scripts], [expected, scripts], result.said);
   }
+});
+
+test("the server of Next.js gets its static files, and an old release a warning", async () => {
+  const output = { ".next/required-server-files.json": { relativeAppDir: "web" }, ".next/static/a.js": "a", ".next/server/app/page.js": "", "public/b.txt": "b" };
+  const scripts = { build: 'test "$NEXT_PRIVATE_STANDALONE" && mkdir -p .next/standalone/web && echo "$NEXT_PRIVATE_OUTPUT_TRACE_ROOT" > .next/standalone/web/server.js' };
+  const project = new Project({ "package.json": { workspaces: ["web"] }, "web/package.json": { name: "web", dependencies: { next: "1.0.0" }, scripts } });
+  write(join(project.directory, "web"), output);
+  const { said } = await project.succeed(`node "${ADAPTER}run-build.mjs" web`, following());
+  assert.deepEqual(["server.js", ".next/static/a.js", "public/b.txt"].map((path) => project.read(`web/.next/standalone/web/${path}`)), [`${project.directory}\n`, "a", "b"]);
+  assert.match(said, /warning: the App Router of Next.js 1.0.0/);
+});
+
+test("SvelteKit's Node.js adapter is there only during the build", async () => {
+  responses.set("/@sveltejs%2fadapter-node", responses.get("/plain"));
+  const manifest = { scripts: { build: `test "$GCP_BUILDPACKS" && node -p 'require("@sveltejs/adapter-node")' > built` } };
+  const auto = { "package.json": { type: "module" }, "adapters.js": 'export const adapters = [{ module: "@sveltejs/adapter-node", version: "1.0" }];' };
+  const project = new Project({ "package.json": manifest, "svelte.config.js": 'import "@sveltejs/adapter-auto";' });
+  write(join(project.directory, "node_modules/@sveltejs/adapter-auto"), auto);
+  await project.succeed(`node "${ADAPTER}run-build.mjs" && test ! -e node_modules/@sveltejs/adapter-node`, following());
+  assert.deepEqual([project.read("built"), project.read("package.json")], ["1.0.0\n", JSON.stringify(manifest)]);
+});
+
+test("an entry belongs to its workspace's package, and not to a build's output", (context) => {
+  const packages = ["apps/api", "apps/api/dist", "apps/api/.output", "server", "src"].map((path) => [`${path}/package.json`, {}]);
+  const project = new Project({ "package.json": { workspaces: { packages: ["apps/*"] } }, ...Object.fromEntries(packages), "server/yarn.lock": "", "apps/api/dist/yarn.lock": "" });
+  const before = process.cwd();
+  context.after(() => process.chdir(before));
+  process.chdir(project.directory);
+  assert.deepEqual(["apps/api/dist/a.js", "./apps/api/.output/a.js", "server/a.js", "src/a.js"].map(packageOf), ["apps/api", "apps/api", "server", "."]);
 });
 
 test("a workspace's patterns are read as by pnpm", async () => {

@@ -3,8 +3,8 @@
 import { cpSync, existsSync, mkdirSync, readdirSync, realpathSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
-import { networkOptions, NPM_OPTIONS, readIfPresent, run } from "../install.mjs";
-import { BuildError, say } from "../report.mjs";
+import { manifestIn, networkOptions, NPM_OPTIONS, readIfPresent, run } from "../install.mjs";
+import { BuildError, say, warn } from "../report.mjs";
 import { ancestors, dependenciesOf } from "./workspace.mjs";
 
 /** @typedef {(variables: Record<string, string>) => void} Build Runs the script with further variables. */
@@ -21,25 +21,32 @@ function settingsText(directory, pattern) {
   return readdirSync(directory).filter((name) => pattern.test(name)).map((name) => readIfPresent(join(directory, name))).join("\n");
 }
 
+/** The newest description of a build of Next.js. Its `distDir` is at most two levels down. @param {string} directory */
+function findNextRecord(directory) {
+  const parents = [".", ...readdirSync(directory, { withFileTypes: true }).filter((entry) => entry.isDirectory() && entry.name !== "node_modules").map(({ name }) => name)];
+  const records = parents.flatMap((parent) => readdirSync(join(directory, parent)).map((name) => join(directory, parent, name, "required-server-files.json")));
+  return records.filter(existsSync).sort((a, b) => statSync(b).mtimeMs - statSync(a).mtimeMs).at(0);
+}
+
 /** Builds the standalone server, and adds the files that Next.js leaves to a CDN. @param {string} directory @param {string} root The workspace's. @param {Build} build */
 function buildNext(directory, root, build) {
-  const started = Date.now();
   // Next.js would take the topmost directory with a lock file as the root, which moves the server.
   build({ NEXT_PRIVATE_STANDALONE: "true", NEXT_PRIVATE_OUTPUT_TRACE_ROOT: realpathSync(root) });
-  const records = [".", ...readdirSync(directory).filter((name) => name.startsWith("."))].flatMap((parent) => (statSync(join(directory, parent)).isDirectory() ? readdirSync(join(directory, parent)).map((name) => join(directory, parent, name, "required-server-files.json")) : []));
-  const [record] = records.filter(existsSync).sort((a, b) => statSync(b).mtimeMs - statSync(a).mtimeMs);
-  const { config, relativeAppDir = "" } = JSON.parse(readIfPresent(record ?? "") || "{}");
-  const server = join(dirname(record ?? "."), "standalone", relativeAppDir);
-  if (config?.output !== "standalone" || !existsSync(join(server, "server.js"))) {
-    // A tool such as Turborepo withholds the variables, and a `build` script may use Next.js for something else.
-    if (!record || statSync(record).mtimeMs < started) return say("the `build` script has not built a server of Next.js");
-    throw new BuildError(`Next.js has built no standalone server; set \`output: "standalone"\` in its settings in ${resolve(directory)}`);
-  }
+  const record = findNextRecord(directory);
+  const { config, relativeAppDir = "" } = record ? JSON.parse(readIfPresent(record)) : {};
+  // The script builds something else, or files for the project's own server.
+  if (!record || config?.output === "export") return;
+  const server = join(dirname(record), "standalone", relativeAppDir);
+  if (!existsSync(join(server, "server.js"))) throw new BuildError(`Next.js has built no standalone server in ${resolve(directory)}; set \`output: "standalone"\` in its settings`);
   const output = relative(directory, dirname(record));
   for (const name of [join(output, "static"), "public"].filter((one) => existsSync(join(directory, one)))) {
     cpSync(join(directory, name), join(server, name), { recursive: true, preserveTimestamps: true, verbatimSymlinks: true });
   }
   say(`the server of Next.js is ${join(server, "server.js")}`);
+  const version = manifestIn(findPackage("next", directory) ?? "")?.version ?? "";
+  if (version.localeCompare("16.5", "en", { numeric: true }) < 0 && existsSync(join(directory, output, "server/app"))) {
+    warn(`the App Router of Next.js ${version} needs vm.runInNewContext, which a sandbox lacks, so its pages fail; update next to 16.5 or later`);
+  }
 }
 
 /** Installs the Node.js adapter where it finds the project's SvelteKit, but no manager lists it. Returns its directory. @param {string} directory @param {string} root @param {string} version */

@@ -27,7 +27,8 @@ export function chooseManager({ root, packages: [{ manifest }] }) {
   const locks = Object.entries(LOCKS).filter(([lock]) => existsSync(join(root, lock)));
   const [, field, version, hash] = /^(\w+)@(\d[\w.-]*)(?:\+(\w+\.[\da-f]+))?$/.exec(manifest.packageManager ?? "") ?? [];
   const [engine] = [manifest.devEngines?.packageManager ?? []].flat();
-  const name = field ?? engine?.name ?? (existsSync(join(root, "pnpm-workspace.yaml")) ? "pnpm" : locks[0]?.[1]) ?? "npm";
+  const isPnpm = existsSync(join(root, "pnpm-workspace.yaml")) && (locks.length === 0 || existsSync(join(root, "pnpm-lock.yaml")));
+  const name = field ?? engine?.name ?? (isPnpm ? "pnpm" : locks[0]?.[1]) ?? "npm";
   if ((manifest.packageManager && !field) || !Object.values(LOCKS).includes(name)) {
     throw new BuildError(`${join(root, "package.json")}: the package manager ${JSON.stringify(manifest.packageManager ?? name)} is not a release of npm, pnpm, yarn or bun, such as "pnpm@10.18.3"`);
   }

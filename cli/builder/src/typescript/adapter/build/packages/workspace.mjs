@@ -10,6 +10,8 @@ import { isNamed, pnpmPatterns } from "./patterns.mjs";
 
 /** The lock files and their managers, in the order of preference. */
 export const LOCKS = { "package-lock.json": "npm", "npm-shrinkwrap.json": "npm", "pnpm-lock.yaml": "pnpm", "yarn.lock": "yarn", "bun.lock": "bun", "bun.lockb": "bun" };
+/** A build may copy package.json and its lock file into these. */
+const OUTPUT = /(^|\/)(dist|build|out)(\/|$)/;
 
 /** @param {string} directory @returns {Package} */
 export function readPackage(directory) {
@@ -25,7 +27,7 @@ export function ancestors(directory) {
 /** @param {string} root @returns {string[]} */
 function patternsAt(root) {
   const listed = pnpmPatterns(readIfPresent(join(root, "pnpm-workspace.yaml")));
-  const { workspaces = [] } = readManifest(root);
+  const workspaces = readManifest(root).workspaces ?? [];
   return listed.length > 0 ? listed : Array.isArray(workspaces) ? workspaces : (workspaces.packages ?? []);
 }
 
@@ -50,8 +52,8 @@ export function packageOf(file) {
   const parts = relative(".", existsSync(file) ? realpathSync(file) : file).split("/").slice(0, -1);
   const end = parts.findIndex((part) => part.startsWith(".") || part === "node_modules");
   const candidates = parts.slice(0, end < 0 ? undefined : end).map((_, index) => parts.slice(0, index + 1).join("/")).filter((path) => existsSync(join(path, "package.json")));
-  const isInstalled = (/** @type {string} */ path) => ["node_modules", ...Object.keys(LOCKS)].some((name) => existsSync(join(path, name))) || workspaceOf(path).root !== path;
-  return candidates.findLast(isInstalled) ?? (existsSync("package.json") ? undefined : candidates[0]) ?? ".";
+  const isInstalled = (/** @type {string} */ path) => !OUTPUT.test(path) && ["node_modules", ...Object.keys(LOCKS)].some((name) => existsSync(join(path, name)));
+  return candidates.findLast((path) => isInstalled(path) || workspaceOf(path).root !== path) ?? (existsSync("package.json") ? undefined : candidates[0]) ?? ".";
 }
 
 /** The workspaces whose packages the package in a directory can import: the project's, and its own if that is another. @param {string} directory */
