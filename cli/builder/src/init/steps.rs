@@ -452,6 +452,8 @@ fn name_python_packages(app: &Application<'_>, step: &Step, draft: &mut Draft) {
             let is_read = |path: &String| {
                 path == "requirements.txt" || tree.text("requirements.txt").contains(path.as_str())
             };
+            // A list that depends on a variable may be any file.
+            let own = own.or_else(|| word.contains('$').then(|| word.clone()));
             missing.extend(
                 own.filter(|path| !is_read(path))
                     .map(|path| format!("-r {path}")),

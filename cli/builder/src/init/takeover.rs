@@ -1,5 +1,6 @@
 //! Takes over what an application's Procfile and Dockerfile do, or names it in a warning.
 
+use euston_project::Adapter;
 use serde_json::json;
 
 use super::application::Application;
@@ -48,7 +49,11 @@ fn name_other_instructions(app: &Application<'_>, image: &Image, draft: &mut Dra
     for (line, text) in &image.file.warnings {
         draft.warn(format!("{}: {text}", image.place(*line)));
     }
-    let sources = app.sources();
+    let mut sources = app.sources();
+    // The other packages of a Cargo workspace are often other programs.
+    sources.retain(|(path, _)| {
+        app.adapter != Adapter::Tokio || tree::is_within(path, tree::parent(&app.handler.path))
+    });
     if let Some((line, check)) = details
         .user_line
         .and_then(|line| Some((line, tree::find(&sources, USER_CHECKS)?)))

@@ -200,6 +200,7 @@ fn a_step_of_the_build_is_named_unless_the_adapter_replaces_it() {
         ("RUN pip install -U pip && pip install -r requirements.txt gunicorn && rm -rf /root && useradd a && mkdir shop", &[]),
         ("RUN apt-get update && apt-get install -y gcc libpq-dev ffmpeg", &["fails: ffmpeg"]),
         ("RUN rm -r /srv/settings absent", &["lacks settings, but"]),
+("RUN for d in *; do pip install -r $d/a.txt; done", &["-r $d/a.txt"]),
 ("RUN pip install lxml==5 flask", &["install lxml==5;"]),
         ("RUN npm i -g pnpm@9 && npm i -g svgo", &["`npm i -g svgo`"]),
         ("COPY settings/live.cfg shop\nFROM python\nCOPY --from=0 /srv /srv", &[r#""settings/live.cfg" as "shop/live.cfg""#]),

@@ -24,6 +24,7 @@ const SYSTEM_FILES: &[&str] = &[
     "/usr/share/zoneinfo",
     "/etc/passwd",
     "/etc/group",
+    "/tmp",
 ];
 /// The usual directories that a build writes.
 const OUTPUTS: &[&str] = &[
