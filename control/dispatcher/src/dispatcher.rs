@@ -389,11 +389,24 @@ impl Dispatcher {
         event: Event,
         key: Option<&str>,
     ) -> Result<(), Refusal> {
+        self.publish_unless_duplicate(broker, event, key)
+            .await
+            .map(drop)
+    }
+
+    /// As [`Self::publish_once`]. Returns whether the key made the event a duplicate.
+    #[doc(hidden)]
+    pub async fn publish_unless_duplicate(
+        &self,
+        broker: &Name,
+        event: Event,
+        key: Option<&str>,
+    ) -> Result<bool, Refusal> {
         let publish = |engine: &mut Engine<Waiter>, waiter| {
             engine.publish_once(Producer::User, broker, event, key, waiter);
         };
         let published = self.request(if_no_broker(broker), REQUEST_TIMEOUT, publish);
-        published.await.map(drop)
+        Ok(published.await? > 0)
     }
 
     /// The events that the Broker accepts from now on, until it is deleted or the dispatcher stops.

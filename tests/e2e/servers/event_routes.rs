@@ -78,7 +78,7 @@ async fn a_follower_forwards_and_a_tail_continues_after_a_leader_change() {
     site.ask(follower, &["member", "lead", follower]);
     tail.expect_notice("reconnected");
     // The new leader knows the key.
-    expect(&config, once, true, "Sent");
+    expect(&config, once, true, "as a duplicate");
     expect(&config, "send --type t --id b", true, "Sent");
     assert_eq!(tail.next()["id"], "b");
 }

@@ -6,7 +6,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
 use euston_backup::volume_transfer::Chunks;
 use euston_event_service::protocol::{
-    KEEP_ALIVE, TailLine, backlog_path, dead_letters_path, events_path, resource,
+    DUPLICATE, KEEP_ALIVE, TailLine, backlog_path, dead_letters_path, events_path, resource,
 };
 use euston_events::config::{Name, SubscriptionKey};
 use euston_events::{Event, idempotency};
@@ -35,12 +35,13 @@ pub(super) struct Refused {
 }
 
 /// Returns when the event is durable.
+/// Returns whether the key made the event a duplicate. Servers before 0.5.0 do not tell.
 pub(super) async fn send(
     client: &kube::Client,
     broker: &Name,
     event: &Event,
     key: Option<&str>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<bool> {
     let path = events_path(broker);
     let (mut headers, body) = event.to_http();
     if let Some(key) = key {
@@ -51,8 +52,8 @@ pub(super) async fn send(
         }
         headers.insert(idempotency::HEADER, key.parse()?);
     }
-    let sent = exchange(client, Method::POST, &path, (headers, body));
-    sent.await.map(drop)
+    let sent = respond(client, Method::POST, &path, (headers, body));
+    Ok(sent.await?.0.contains_key(DUPLICATE))
 }
 
 /// The oldest dead letters, in the JSON format of CloudEvents.
@@ -172,8 +173,18 @@ async fn exchange(
     client: &kube::Client,
     method: Method,
     path: &str,
-    (headers, body): (HeaderMap, Bytes),
+    content: (HeaderMap, Bytes),
 ) -> anyhow::Result<Chunks> {
+    Ok(respond(client, method, path, content).await?.1)
+}
+
+/// As [`exchange`], with the response's headers.
+async fn respond(
+    client: &kube::Client,
+    method: Method,
+    path: &str,
+    (headers, body): (HeaderMap, Bytes),
+) -> anyhow::Result<(HeaderMap, Chunks)> {
     let exchange = async {
         let body = (!body.is_empty()).then(|| futures::stream::iter([Ok(body)]).boxed());
         let request = Request::builder().method(method).uri(path);
@@ -186,7 +197,7 @@ async fn exchange(
             bail!(Refused { status, message });
         }
         let chunks = body.into_data_stream().map_err(std::io::Error::other);
-        Ok(chunks.boxed())
+        Ok((head.headers, chunks.boxed()))
     };
     let outcome = tokio::time::timeout(TIMEOUT, Box::pin(exchange)).await;
     outcome.map_err(|_| anyhow!("no response within {TIMEOUT:?}"))?

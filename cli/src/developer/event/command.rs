@@ -180,10 +180,18 @@ pub(crate) async fn run(args: EventArgs, global: &Global) -> anyhow::Result<()> 
             let (broker, event) = (Name::new(&namespace, &args.broker), event(&args, data)?);
             let sent =
                 client::send(&client, &broker, &event, args.idempotency_key.as_deref()).await;
-            sent.with_context(|| format!("cannot send the event to the Broker {broker}"))?;
+            let is_duplicate =
+                sent.with_context(|| format!("cannot send the event to the Broker {broker}"))?;
             let id = event.get("id").unwrap_or_default();
             match global.output {
+                Format::Json if is_duplicate => {
+                    output::json(&json!({"id": id, "source": args.source, "duplicate": true}))
+                }
                 Format::Json => output::json(&json!({"id": id, "source": args.source})),
+                Format::Text if is_duplicate => output::text(&format!(
+                    "Discarded the event {} as a duplicate: the Broker has accepted another one with this key and source.\n",
+                    printable(id)
+                )),
                 Format::Text => output::text(&format!("Sent the event {}.\n", printable(id))),
             }
         }

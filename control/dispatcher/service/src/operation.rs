@@ -53,10 +53,12 @@ impl Operation {
     ) -> Result<Response, Refusal> {
         match self {
             Self::Send(broker, event, key) => {
-                dispatcher
-                    .publish_once(broker, event.clone(), key.as_deref())
-                    .await?;
-                Ok(StatusCode::ACCEPTED.into_response())
+                let published =
+                    dispatcher.publish_unless_duplicate(broker, event.clone(), key.as_deref());
+                let mark = published
+                    .await?
+                    .then_some([(crate::protocol::DUPLICATE, "true")]);
+                Ok((StatusCode::ACCEPTED, mark, ()).into_response())
             }
             Self::Tail(broker) => {
                 let permit = acquire(&TAILS, &broker.namespace, 1)?;

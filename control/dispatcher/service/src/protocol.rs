@@ -6,6 +6,8 @@ use euston_events::config::{Kind, Name, SubscriptionKey};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+/// A response header: the idempotency key was known, so the event was discarded.
+pub const DUPLICATE: &str = "euston-duplicate";
 /// The most dead letters in one list.
 pub const LIST_MAX: u64 = 1000;
 /// A tail has a line break after this time without an event.

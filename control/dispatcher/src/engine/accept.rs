@@ -121,7 +121,7 @@ impl<W> Engine<W> {
     }
 
     /// Responds when the event is durable in the backlog of every matching Trigger.
-    /// With an idempotency key that the Broker has seen from the same source, it stores nothing.
+    /// With an idempotency key that the Broker has seen from the same source, it stores nothing, and responds with 1.
     pub(crate) fn publish_once(
         &mut self,
         from: Producer,
@@ -134,11 +134,11 @@ impl<W> Engine<W> {
             .admit(from, broker, &event)
             .and_then(|descent| match key {
                 Some(key) => self.route_once(broker, event, descent, key),
-                None => self.route_published(broker, event, descent),
+                None => Ok((self.route_published(broker, event, descent)?, false)),
             });
         match routed {
-            Ok(tenant) => {
-                let respond = Step::Then(Completion::Respond(waiter, 0));
+            Ok((tenant, is_duplicate)) => {
+                let respond = Step::Then(Completion::Respond(waiter, is_duplicate.into()));
                 self.steps.queue(&tenant).push_back(respond);
                 self.gathering.on_publish();
             }

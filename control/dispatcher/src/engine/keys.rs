@@ -80,20 +80,20 @@ impl<W> Engine<W> {
         Ok(())
     }
 
-    /// Routes an event unless its key is known. Returns the namespace whose steps store the first event with that key.
+    /// Routes an event unless its key is known. Returns the namespace whose steps store the first event with that key, and whether it is known.
     pub(super) fn route_once(
         &mut self,
         broker: &Name,
         event: Event,
         descent: Descent,
         key: &str,
-    ) -> Result<Tenant, Refusal> {
+    ) -> Result<(Tenant, bool), Refusal> {
         let (tenant, digest) = (
             Tenant::namespace(&*broker.namespace),
             digest(broker, &event, key),
         );
         if self.keys.known.contains(&digest) {
-            return self.check_capacity(&tenant, 0, 1).map(|()| tenant);
+            return self.check_capacity(&tenant, 0, 1).map(|()| (tenant, true));
         }
         if !self.keys.shares.admits(&tenant, 1) {
             return Err(RefusalKind::Full.because(format!(
@@ -130,7 +130,7 @@ impl<W> Engine<W> {
         };
         let write = Step::Write(SideRecord::Keys(id.1), Some(record.encode_to_vec().into()));
         self.steps.queue(&tenant).push_back(write);
-        Ok(tenant)
+        Ok((tenant, false))
     }
 
     pub(super) fn next_key_expiry(&self) -> Option<u64> {
