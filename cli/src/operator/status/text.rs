@@ -24,7 +24,11 @@ pub(super) fn render(report: &Report, now: Timestamp) -> String {
         parts.extend(report.cluster.as_ref().map(servers));
         parts.extend((!report.server.is_empty()).then(|| summary(report, now)));
         parts.push(describe(&report.problems, report.omitted));
-        parts.extend(report.healthy.then(|| "Nothing is broken.\n".to_owned()));
+        let verdict = match report.problems.is_empty() {
+            true => "Nothing is broken.\n",
+            false => "There are warnings, but no failures.\n",
+        };
+        parts.extend(report.healthy.then(|| verdict.to_owned()));
     }
     parts.retain(|part| !part.is_empty());
     parts.join("\n")

@@ -49,7 +49,8 @@ export function HealthCard({ health: { data, error } }: { health: Loaded<HealthR
   // An earlier release.
   if (error?.status === 404) return null;
   const cluster = data?.cluster;
-  const badge = data && !error && <Badge label={data.healthy ? "Nothing is broken" : "Failing"} tone={data.healthy ? "good" : "bad"} />;
+  const verdict = data?.problems.length ? "No failures" : "Nothing is broken";
+  const badge = data && !error && <Badge label={data.healthy ? verdict : "Failing"} tone={data.healthy ? "good" : "bad"} />;
   return (
     <Card title="Health" aside={badge}>
       {data ? (
