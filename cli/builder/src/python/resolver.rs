@@ -29,7 +29,7 @@ const UNCHECKED: &str = "the packages were not checked";
 
 /// The project must have its adapter, which limits the time that this takes.
 pub(crate) fn warnings(project: &Path, is_handler: bool) -> Vec<String> {
-    if !["requirements.txt", "pyproject.toml"]
+    if !["requirements.txt", "pyproject.toml", "setup.py"]
         .iter()
         .any(|name| project.join(name).is_file())
     {
@@ -38,6 +38,8 @@ pub(crate) fn warnings(project: &Path, is_handler: bool) -> Vec<String> {
     let mut command = Command::new("python3");
     command
         .args([super::BUILD_SCRIPT, "--check"])
+        // As in the file that `euston init` writes.
+        .env("EUSTON_PACKAGES", r#"{"install": "project"}"#)
         .current_dir(project)
         .stdin(Stdio::null());
     command.envs(crate::cache::directory().map(|cache| ("EUSTON_CACHE", cache)));
