@@ -1,5 +1,6 @@
 //! An application's other commands.
 
+mod failed;
 mod release;
 mod run;
 mod workers;

@@ -54,6 +54,17 @@ async fn a_worker_follows_the_releases_of_its_application() {
         &euston(&cluster, "deploy"),
         "one of its workers does not: shop-mail failed",
     );
+    until("the failure in both statuses", || async {
+        let [own, all] = ["app status", "status"].map(|line| euston(&cluster, line));
+        let text = String::from_utf8_lossy(&[own.stdout, all.stdout].concat()).into_owned();
+        let is_shown = text
+            .contains("Failing: its worker shop-mail fails, and its previous release still runs")
+            && text.matches("[WorkerFailing]").count() == 2;
+        (is_shown && !all.status.success())
+            .then_some(())
+            .ok_or(text)
+    })
+    .await;
     until("the worker's output", || async {
         let logs = stdout(&cluster, "app logs");
         logs.contains("[shop-mail-").then_some(()).ok_or(logs)
@@ -88,7 +99,7 @@ fn a_failed_start_shows_more_output_than_the_status_of_its_pod_has() {
 }
 
 #[tokio::test]
-async fn a_rollback_applies_a_secret_that_changed_during_a_failed_release() {
+async fn the_serving_release_gets_a_secret_that_changes_after_a_failed_one() {
     let cluster = Cluster::start(&[]);
     let client = cluster.client().await;
     let workers = "workers = [{ name = 'mail', command = 'deaf 81' }]";
@@ -100,16 +111,16 @@ async fn a_rollback_applies_a_secret_that_changed_during_a_failed_release() {
     with_input(&cluster, "secret set KEY", b"one");
     stdout(&cluster, "deploy");
     assert_fails(&euston(&cluster, "deploy -- unknown"), "exit code 1");
-    with_input(&cluster, "secret set KEY", b"two");
+    let said = with_input(&cluster, "secret set KEY", b"two").stderr;
+    assert!(String::from_utf8_lossy(&said).contains("returns to the one that serves"));
+    // A worker is restarted after its application.
     let has_restarted = |now: &Value| now["spec"].to_string().contains("config-changed-at");
-    until_object(&client, &format!("{DEPLOYMENTS}/shop"), has_restarted).await;
-    stdout(&cluster, "app rollback");
-    for name in ["shop", "shop-mail"] {
-        assert!(
-            has_restarted(&get(&client, &format!("{DEPLOYMENTS}/{name}")).await),
-            "{name}"
-        );
-    }
+    until_object(&client, &format!("{DEPLOYMENTS}/shop-mail"), has_restarted).await;
+    let restored = get(&client, &format!("{DEPLOYMENTS}/shop")).await;
+    assert!(
+        has_restarted(&restored) && !restored["spec"].to_string().contains("unknown"),
+        "{restored}"
+    );
 
     // `kubectl rollout undo` and the rollout check restore the template as it was.
     let path = format!("{DEPLOYMENTS}/shop");

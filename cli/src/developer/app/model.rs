@@ -108,6 +108,12 @@ impl App {
         self.object["metadata"]["labels"][NAME_LABEL] == self.name()
     }
 
+    /// Whether pods of an earlier release of `euston deploy` remain.
+    pub(crate) fn has_unfinished_release(&self) -> bool {
+        let status = &self.workload["status"];
+        self.is_deployed() && number(&status["replicas"]) > number(&status["updatedReplicas"])
+    }
+
     /// Whether it is a named worker of another application.
     pub(crate) fn is_worker(&self) -> bool {
         self.annotation(DERIVED_FROM).is_some()

@@ -130,6 +130,14 @@ impl<'a> Summary<'a> {
     fn of(app: &'a App, children: &Children, routes: &Routes) -> Self {
         let (traffic, metadata) = (routes.traffic(app), &app.object["metadata"]);
         let (status, reason) = health::health(app, health::progress(app, children, None), traffic);
+        let of_worker = (routes.problems.iter()).find(|one| {
+            one.reason == "WorkerFailing"
+                && app.kind == one.subject.kind
+                && app.name() == one.subject.name
+        });
+        let of_worker = of_worker.filter(|_| status != "Failing");
+        let (status, reason) =
+            of_worker.map_or((status, reason), |one| ("Failing", one.message.clone()));
         let (ready, replicas) = app.replicas();
         Self {
             name: app.name(),

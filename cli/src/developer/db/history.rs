@@ -47,6 +47,20 @@ async fn query<T: DeserializeOwned>(
     }
 }
 
+/// The command that restores the present content. `None` as for [`restore_point`].
+///
+/// # Errors
+/// If the cluster cannot tell.
+pub(crate) async fn undo_command(
+    client: &kube::Client,
+    name: &Name,
+    context: Option<&str>,
+) -> anyhow::Result<Option<String>> {
+    let flags = super::session::target_flags(name.namespace(), context);
+    let time = restore_point(client, name).await?;
+    Ok(time.map(|time| format!("euston db restore {} {flags} --to {time}", name.name())))
+}
+
 /// A time that restores exactly the present content. `None` if history is off, or the database has never been opened.
 ///
 /// # Errors

@@ -1,6 +1,6 @@
 //! One deployment, from the push to the verified URL.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
 use indicatif::ProgressBar;
@@ -18,12 +18,15 @@ use crate::developer::deploy::plan::Plan;
 use crate::developer::deploy::plan::data::Migrations;
 use crate::developer::deploy::plan::gateway;
 use crate::developer::deploy::plan::removals;
+use crate::developer::deploy::plan::reset;
 use crate::developer::deploy::plan::workload::Workload;
 use crate::developer::deploy::settings::Settings;
 use crate::developer::deploy::site;
-use crate::developer::deploy::wait::Rollout;
 use crate::developer::deploy::wait::progress;
+use crate::developer::deploy::wait::{self, Rollout};
 use crate::developer::image::Source;
+
+const UNDO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The result, and the output of `-o json`.
 #[derive(Serialize)]
@@ -119,6 +122,8 @@ pub(crate) async fn run(
     let (source, plan) = site
         .as_ref()
         .map_or((source, plan), |(source, plan)| (source, plan));
+    // The Deployment before and after the write, until its pods run.
+    let mut unfinished = None;
     let work = async {
         spinner.set_message(format!("pushing to {}", target.server));
         let plan = apply::with_repository(target, settings, plan).await;
@@ -142,11 +147,13 @@ pub(crate) async fn run(
             expects_port_soon: plan.workload.protocol().is_some() && settings.timeout.is_none(),
         };
         let change = &applied.exposure;
+        unfinished = Some((applied.previous.clone(), applied.written.clone()));
         let workload = rollout.wait(target, &spinner).await.inspect_err(|_| {
             if !change.before.exposure().covers(&change.after.exposure()) {
                 warnings.push("this release's protections also apply to the previous one, until the next successful deployment".to_owned());
             }
         })?;
+        unfinished = None;
         let objects = change.finish(target, &mut warnings).await?;
         applied
             .removed
@@ -227,13 +234,46 @@ pub(crate) async fn run(
             .release_command
             .iter()
             .map(|one| one.timeout)
-            .sum::<std::time::Duration>();
+            .sum::<Duration>();
     let result = tokio::time::timeout(limit, Box::pin(work)).await;
     let state = spinner.message();
     spinner.finish_and_clear();
+    if let Some((previous, written)) = unfinished {
+        let kept =
+            tokio::time::timeout(UNDO_TIMEOUT, keep_scaling(target, &previous, &written)).await;
+        match kept.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(false) => {}
+            Ok(true) => warnings.push(format!(
+                "{} keeps its previous scaling until a deployment succeeds",
+                plan.name
+            )),
+            Err(error) => warnings.push(format!(
+                "{} has the scaling of the failed release: {}",
+                plan.name,
+                output::sentence(&error)
+            )),
+        }
+    }
     // Left only after a failure.
     output::warnings(&warnings);
     result.unwrap_or_else(|_| bail!("{} timed out after {limit:?}: {state}", plan.name))
+}
+
+/// Undoes the scaling of a failed release, unless another deployment has followed. Returns whether it did.
+async fn keep_scaling(target: &Target, previous: &Value, written: &Value) -> anyhow::Result<bool> {
+    let is_new_release = written["kind"] == "Deployment"
+        && written["spec"]["template"] != previous["spec"]["template"];
+    let Some(patch) = reset::scaling(previous, written).filter(|_| is_new_release) else {
+        return Ok(false);
+    };
+    let live = target
+        .get("Deployment", text(&written["metadata"]["name"]))
+        .await?;
+    let templates = [previous, written].map(|one| wait::without_restarts(&one["spec"]["template"]));
+    if !templates.contains(&wait::without_restarts(&live["spec"]["template"])) {
+        return Ok(false);
+    }
+    target.merge(&patch, false).await.map(|_| true)
 }
 
 /// The main URL, which is that of a working domain or else of the node port, and the URLs of all domains.

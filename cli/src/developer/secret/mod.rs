@@ -10,13 +10,14 @@ use clap::{Args, Subcommand};
 use euston_api::labels::RESTART_ON_CONFIG_CHANGE;
 use euston_api::names;
 use euston_builder::project::NAME_LABEL;
+use euston_gateway::annotations::BASIC_AUTH_SECRET;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::common::global::Global;
 use crate::common::output::{self, Format};
 use crate::developer::app::{self, App, Scope, Session, age, bounded, references};
-use crate::developer::deploy::cluster::json::text;
+use crate::developer::deploy::cluster::json::{items, text};
 
 #[derive(Args, Debug)]
 pub(crate) struct SecretArgs {
@@ -171,13 +172,24 @@ async fn set(session: &Session, secret: &str, key: &str, value: &[u8]) -> anyhow
     }
     let location = &session.location;
     output::text(&format!("Set {key} of secret/{secret} in {location}\n"))?;
-    if users.is_empty() {
+    let ingresses = target.list_optional("Ingress").await?;
+    let protected = ingresses
+        .iter()
+        .filter(|one| one["metadata"]["annotations"][BASIC_AUTH_SECRET] == secret);
+    let rules = protected.flat_map(|one| items(&one["spec"]["rules"]));
+    let domains = Vec::from_iter(rules.filter_map(|rule| rule["host"].as_str()));
+    if !domains.is_empty() && ["username", "password", "auth"].contains(&key) {
+        eprintln!("The login of {} uses the new value", domains.join(", "));
+    } else if users.is_empty() {
         eprintln!(
             "No application uses it yet. Add {key} = \"{secret}\" to [secrets] in euston.toml, and deploy"
         );
     }
     for app in users.iter().filter(|_| is_changed) {
         let effect = match app.annotation(RESTART_ON_CONFIG_CHANGE) {
+            Some("true") if app.has_unfinished_release() => {
+                "restarts with the new value; if its latest release does not start, it returns to the one that serves"
+            }
             Some("true") => "restarts with the new value",
             _ if app.is_worker() => "restarts after its application",
             _ => "keeps the old value in its variables until its pods are replaced",

@@ -93,6 +93,17 @@ pub(super) fn stable(old: &[ReplicaSet]) -> Option<&str> {
     serving.max_by_key(|rs| revision(&rs.metadata)).map(name)
 }
 
+/// The earlier ReplicaSet that serves, as long as `current` has no available pod.
+pub(crate) fn serves_instead<'a>(
+    current: Option<&ReplicaSet>,
+    all: impl Iterator<Item = &'a ReplicaSet>,
+) -> Option<&'a ReplicaSet> {
+    let earlier =
+        all.filter(|rs| is_serving(rs) && current.is_none_or(|current| name(current) != name(rs)));
+    let serving = earlier.max_by_key(|rs| revision(&rs.metadata));
+    serving.filter(|_| current.is_none_or(|current| available(current) == 0))
+}
+
 /// Whether `euston app rollback` is leaving the running revision. A comparison with that one would only delay it.
 pub(super) fn is_manual_rollback(old: &[ReplicaSet]) -> bool {
     old.iter().filter(|rs| size(rs) > 0).any(is_abandoned)

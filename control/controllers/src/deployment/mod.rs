@@ -13,6 +13,7 @@ mod plan_tests;
 
 pub(crate) use revision::{by_creation, is_restored, same_template};
 
+pub(crate) use check::serves_instead;
 pub(crate) use revision::DESIRED_REPLICAS;
 pub(crate) use startup::awaits_first_pod;
 

@@ -114,6 +114,8 @@ pub(super) fn annotate(rs: &mut ReplicaSet, deployment: &Deployment, new_revisio
             super::probation::ANNOTATION,
             super::startup::ANNOTATION,
             euston_release::NEVER_READY,
+            euston_release::OUTDATED_CONFIG,
+            euston_release::commands::STARTED,
             euston_api::release::EVENTS,
             euston_release::REQUEST,
             euston_release::STATUS,

@@ -7,7 +7,9 @@
 mod kinds;
 mod missed;
 mod plan;
+mod serving;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,9 +18,11 @@ use euston_api::time::whole_seconds;
 use euston_client::{
     Api, Delta, EventRecorder, EventType, Informer, Next, ObjectKey, WorkQueue, reference,
 };
+use euston_release::OUTDATED_CONFIG;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
 use kube::core::PartialObjectMeta;
 use serde_json::{Value, json};
@@ -29,6 +33,7 @@ use crate::run::{Reconcile, run_controller};
 use kinds::Workload;
 use plan::{Fingerprints, changed, is_asked_for};
 pub(crate) use plan::{Source, sources};
+use serving::Rollout;
 
 /// Workloads of one kind reconciled at once.
 const WORKERS: usize = 2;
@@ -44,12 +49,13 @@ pub(crate) fn config_values(
     meta: &ObjectMeta,
     template: &k8s_openapi::api::core::v1::PodTemplateSpec,
 ) -> Vec<String> {
-    if !is_asked_for(meta) {
-        return Vec::new();
+    // The record also has those of a release that serves in place of the template.
+    let mut all = BTreeSet::from_iter(recorded(meta).into_keys());
+    if is_asked_for(meta) {
+        all.extend(sources(template));
     }
     let namespace = meta.namespace.as_deref().unwrap_or_default();
-    sources(template)
-        .iter()
+    all.iter()
         .map(|source| format!("{namespace}/{source}"))
         .collect()
 }
@@ -120,6 +126,14 @@ fn annotation<'a>(meta: &'a ObjectMeta, name: &str) -> Option<&'a str> {
     meta.annotations.as_ref()?.get(name).map(String::as_str)
 }
 
+/// An invalid annotation counts as absent, so that it causes no restart.
+fn recorded(meta: &ObjectMeta) -> Fingerprints {
+    let noted = annotation(meta, CONFIG_SEEN);
+    noted
+        .and_then(|noted| serde_json::from_str(noted).ok())
+        .unwrap_or_default()
+}
+
 impl<W: Workload> Reconcile for Controller<W> {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Next, Error> {
         let Some(workload) = W::informer(&self.shared.informers).get_key(key) else {
@@ -130,22 +144,36 @@ impl<W: Workload> Reconcile for Controller<W> {
             return Ok(Next::Done);
         }
         let noted = annotation(meta, CONFIG_SEEN);
-        if !is_asked_for(meta) {
+        let rollout = Rollout::of(&self.shared.informers, meta, workload.template());
+        let rollout = rollout.filter(|one| is_asked_for(&one.serving.metadata));
+        if !is_asked_for(meta) && rollout.is_none() {
             if noted.is_some() {
                 // Otherwise changes made while opted out would cause a restart after opting in
                 // again.
-                self.patch(key, meta, json!({ CONFIG_SEEN: null }), None)
-                    .await?;
+                self.patch(
+                    key,
+                    meta,
+                    json!({ CONFIG_SEEN: null, OUTDATED_CONFIG: null }),
+                    None,
+                )
+                .await?;
             }
             return Ok(Next::Done);
         }
-        let now = self.look(key, &sources(workload.template())).await?;
-        // Treat an invalid annotation as absent, so that it causes no restart.
-        let before: Fingerprints = noted
-            .and_then(|noted| serde_json::from_str(noted).ok())
-            .unwrap_or_default();
+        let of_serving = rollout
+            .as_ref()
+            .and_then(|one| one.serving.spec.template.as_ref());
+        let of_serving = of_serving.map(sources).unwrap_or_default();
+        let now = self
+            .look(key, &(&sources(workload.template()) | &of_serving))
+            .await?;
+        let before = recorded(meta);
         let changed = changed(&before, &now);
         if before == now && noted.is_some() {
+            if let Some(outdated) = annotation(meta, OUTDATED_CONFIG) {
+                let rollout = rollout.filter(|one| one.serving.name_any() == outdated);
+                return Box::pin(self.replace_outdated(key, meta, rollout)).await;
+            }
             if let Some(time) = missed::restart(&self.shared.informers, meta, workload.template()) {
                 self.patch(
                     key,
@@ -165,7 +193,12 @@ impl<W: Workload> Reconcile for Controller<W> {
             }
             return Ok(Next::Done);
         }
-        let seen = json!({ CONFIG_SEEN: json!(now).to_string() });
+        let mut seen = json!({ CONFIG_SEEN: json!(now).to_string() });
+        if let Some(rollout) =
+            rollout.filter(|_| changed.iter().any(|one| of_serving.contains(one)))
+        {
+            seen[OUTDATED_CONFIG] = json!(rollout.serving.metadata.name);
+        }
         let restart = (!changed.is_empty()).then(|| {
             let time = whole_seconds(self.shared.clock.now());
             json!({ CONFIG_CHANGED_AT: time })
@@ -185,11 +218,42 @@ impl<W: Workload> Reconcile for Controller<W> {
 }
 
 impl<W: Workload> Controller<W> {
+    /// Waits until the latest release starts, or returns to the serving one. Without a `rollout`, the outdated pods are being replaced.
+    async fn replace_outdated(
+        &self,
+        key: &ObjectKey,
+        meta: &ObjectMeta,
+        rollout: Option<Rollout>,
+    ) -> Result<Next, Error> {
+        let informers = &self.shared.informers;
+        let Some((rollout, deployment)) = rollout.zip(informers.deployments.get_key(key)) else {
+            self.patch(key, meta, json!({ OUTDATED_CONFIG: null }), None)
+                .await?;
+            return Ok(Next::Done);
+        };
+        let has_failed = rollout.has_failed(informers, &deployment);
+        let Some(patch) = rollout.restore(meta).filter(|_| has_failed) else {
+            return Ok(Next::After(SETTLE));
+        };
+        let api: Api<Deployment> = Api::namespaced(self.shared.client.clone(), &key.namespace);
+        api.patch(&key.name, &PatchParams::default(), &Patch::Strategic(patch))
+            .await
+            .attempting(|| format!("restore the serving release of Deployment {key}"))?;
+        let message = "Returning to the serving release, so that it gets the changed Secret or ConfigMap; the latest release does not start";
+        self.recorder.event(
+            &reference(&*deployment),
+            EventType::Warning,
+            "ReleaseAbandoned",
+            message.to_owned(),
+        );
+        Ok(Next::Done)
+    }
+
     /// Reads the sources from the API, because the caches hold only their metadata.
     async fn look(
         &self,
         key: &ObjectKey,
-        sources: &std::collections::BTreeSet<Source>,
+        sources: &BTreeSet<Source>,
     ) -> Result<Fingerprints, Error> {
         let maps: Api<ConfigMap> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let secrets: Api<Secret> = Api::namespaced(self.shared.client.clone(), &key.namespace);

@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 pub const NAMED_WORKERS: &str = "euston.dev/named-workers";
 /// On a release: the command that succeeded before its rollout, in JSON.
 pub const RELEASE_COMMAND: &str = "euston.dev/release-command";
+/// On a Deployment, from the start of a release command until its release is written: a [`Started`], in JSON.
+pub const STARTED: &str = "euston.dev/release-command-started";
 /// On a worker's Deployment: the application's ReplicaSet from which it was derived.
 pub const DERIVED_FROM: &str = "euston.dev/derived-from";
 /// A command without a port is ready at once, so one that fails at its start would replace the previous release.
@@ -68,6 +70,14 @@ pub fn template(release: &Value, application: &str, label: &str, args: &[String]
     remove(&mut template["metadata"]["labels"], &CONTROLLER_LABELS);
     template["metadata"]["labels"][COMMAND] = json!(label);
     template
+}
+
+/// A release command that may have changed the application's data.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Started {
+    pub args: Vec<String>,
+    /// The commands that restore its databases.
+    pub undo: Vec<String>,
 }
 
 /// A command that keeps running beside the application.

@@ -22,5 +22,7 @@ pub use ports::{HTTP_PORTS, HttpProtocol, is_alias};
 pub use request::{REQUEST, Request, STATUS, carry_over};
 pub use status::{Cause, Stage, Status, Step};
 
+/// Annotation on a Deployment: the earlier ReplicaSet whose pods serve with the old content of a Secret or ConfigMap.
+pub const OUTDATED_CONFIG: &str = "euston.dev/outdated-config";
 /// Annotation on a ReplicaSet that was replaced before its rollout had an available pod.
 pub const NEVER_READY: &str = "euston.dev/never-ready";

@@ -1,11 +1,10 @@
 //! Workloads, judged by their pods and by their latest requests.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use euston_api::release::DISCONNECTED;
 use euston_api::scaling::SCALE_TO_ZERO;
-use euston_gateway::annotations::restricts;
-use euston_release::{STATUS, Status};
+use euston_release::commands::RELEASE_COMMAND;
 use jiff::Timestamp;
 
 use super::Facts;
@@ -74,58 +73,8 @@ pub(super) fn check(facts: &Facts, pods: &Pods<'_>, usage: &Usage, out: &mut Vec
             ));
         }
     }
-    check_releases(facts, out);
     check_jobs(facts, out);
     check_requests(facts, usage, out);
-}
-
-fn check_releases(facts: &Facts, out: &mut Vec<Problem>) {
-    let ingresses = facts
-        .objects
-        .ingresses
-        .iter()
-        .chain(&facts.objects.routing.other_ingresses)
-        .map(|one| &one.metadata);
-    let restricted: HashSet<_> = ingresses
-        .filter(|meta| {
-            meta.annotations
-                .iter()
-                .flatten()
-                .any(|(key, value)| restricts(key, value))
-        })
-        .filter_map(|meta| {
-            Some(Subject::new(
-                meta.namespace.as_ref()?,
-                "Deployment",
-                meta.name.as_ref()?,
-            ))
-        })
-        .collect();
-    for deployment in facts.objects.of("Deployment") {
-        let status = deployment.metadata.annotations.get(STATUS);
-        let Some(status) = status.and_then(|text| serde_json::from_str::<Status>(text).ok()) else {
-            continue;
-        };
-        let subject = deployment.subject("Deployment");
-        if let Some(why) = &status.problem {
-            let remedy = format!(
-                "remove the cause, or run `euston app rollback {}`",
-                subject.arguments()
-            );
-            out.push(subject.problem(Failure, "ReleaseBlocked", why, &remedy));
-        } else if status.is_settled()
-            && status.declares_authentication()
-            && !restricted.contains(&subject)
-        {
-            let why = "clients cannot reach it: its release requires authentication, and its Ingress has lost that or was deleted";
-            out.push(subject.problem(
-                Failure,
-                "AuthenticationRemoved",
-                why,
-                "run `euston deploy` again",
-            ));
-        }
-    }
 }
 
 fn inspect(subject: &Subject) -> String {
@@ -210,7 +159,13 @@ fn availability(
         _ if cause.is_some() => (Warning, "RolloutFailed"),
         _ => return None,
     };
-    let cause = cause.map(|cause| format!("; {cause}")).unwrap_or_default();
+    let mut cause = cause.map(|cause| format!("; {cause}")).unwrap_or_default();
+    let mut template = workload.spec.template.iter();
+    if reason == "RolloutFailed"
+        && template.any(|one| one.metadata.annotations.contains_key(RELEASE_COMMAND))
+    {
+        cause += "; the release command of the new pods has run";
+    }
     let remedy = match unready().next() {
         _ if reason == "Starting" => format!("`kubectl rollout status {}`", subject.arguments()),
         Some(pod) if pod.status.phase == "Pending" => inspect(&pod.subject("Pod")),

@@ -34,6 +34,17 @@ fn recent_exit<'a>(facts: &Facts, container: &'a Container) -> Option<(i64, &'a 
     (age < RECENT_SECONDS && exit.reason != NODE_STOPPED).then_some((age, exit))
 }
 
+/// How a container of the pod has recently ended by itself.
+pub(super) fn crash(facts: &Facts, pod: &Object) -> Option<String> {
+    let (_, exit) = containers(pod).find_map(|one| recent_exit(facts, one))?;
+    let (name, code) = (&pod.metadata.name, exit.exit_code);
+    let text = format!(
+        "pod {name} exited with code {code}: {}",
+        summary(&exit.message)
+    );
+    Some(text.trim_end_matches([':', ' ']).to_owned())
+}
+
 /// The latest failure of a probe that keeps the pod unready, or has restarted it.
 fn failed_probe<'a>(facts: &Facts, pod: &Object, events: &'a [Event]) -> Option<&'a Event> {
     let is_unready = containers(pod).any(|one| one.state.running.is_some() && !one.ready)

@@ -13,6 +13,7 @@ mod history;
 mod machines;
 mod protections;
 mod reachability;
+mod releases;
 mod scope;
 mod servers;
 mod stop;
@@ -84,6 +85,7 @@ pub(crate) fn survey(facts: &Facts, stop: Option<&str>) -> Survey {
     clocks::check(facts, &mut problems);
     machines::check(facts, &mut cluster, &mut problems);
     applications::check(facts, &pods, &usage, &mut problems);
+    releases::check(facts, &pods, &mut problems);
     containers::check_probes(facts, &pods, &mut problems);
     dependencies::check(facts, &mut problems);
     protections::check(facts, &mut problems);

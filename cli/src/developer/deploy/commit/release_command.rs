@@ -1,21 +1,25 @@
 //! Runs `[release]` of `euston.toml`. Its Job has one name for each application, so concurrent deployments take turns.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::{Context, anyhow, ensure};
+use euston_data::Name;
 use euston_images::Digest;
 use euston_project::ReleaseCommand;
-use euston_release::commands;
+use euston_release::commands::{self, STARTED, Started};
 use futures::{AsyncBufReadExt, AsyncReadExt};
 use indicatif::ProgressBar;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::LogParams;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::command_job::LINE_BYTES_MAX;
 use super::command_job::{self, CommandJob, Exit, RELEASE};
 use crate::common::output;
+use crate::developer::db::history;
 use crate::developer::deploy::cluster::Target;
 use crate::developer::deploy::cluster::json::text;
 use crate::developer::deploy::plan::Plan;
@@ -43,6 +47,7 @@ pub(crate) async fn run<'a>(
     let runner = Runner {
         name,
         application: &plan.name,
+        databases: &plan.data.databases,
         command,
         settings,
         spinner,
@@ -66,6 +71,7 @@ struct Runner<'a> {
     /// Of the Job.
     name: String,
     application: &'a str,
+    databases: &'a BTreeSet<String>,
     command: &'a ReleaseCommand,
     settings: &'a Settings,
     spinner: &'a ProgressBar,
@@ -109,9 +115,13 @@ impl Runner<'_> {
             template,
             self.settings.timeout() + self.command.timeout,
         );
+        let undo = self.record(target, &validated.existing.deployment).await?;
         let Some(job) = CommandJob::create(target, &manifest).await? else {
             return Ok(None);
         };
+        for command in undo {
+            self.print(&format!("To undo the release command's changes: {command}"));
+        }
         let Err(error) = self.follow(target, &job).await else {
             return Ok(Some(job));
         };
@@ -121,6 +131,38 @@ impl Runner<'_> {
         }
         job.delete().await;
         Err(error)
+    }
+
+    /// Marks the Deployment, if there is one, until the release is written. Returns the commands that restore the databases.
+    async fn record(&self, target: &Target, deployment: &Value) -> anyhow::Result<Vec<String>> {
+        let (context, mut undo) = (self.settings.context.as_deref(), Vec::new());
+        for database in self.databases {
+            let name = Name::new(&target.namespace, database)?;
+            match history::undo_command(&target.client, &name, context).await {
+                Ok(command) => undo.extend(command),
+                // A role that may deploy need not have rights on databases.
+                Err(error) => self.print(&format!(
+                    "warning: the time to restore {database} is unknown: {}",
+                    output::sentence(&error)
+                )),
+            }
+        }
+        // An earlier record has the time before all unfinished commands.
+        if !deployment.is_null() && deployment["metadata"]["annotations"][STARTED].is_null() {
+            let started = json!(Started {
+                args: self.command.args.clone(),
+                undo: undo.clone()
+            });
+            target
+                .annotate(
+                    "Deployment",
+                    self.application,
+                    STARTED,
+                    Some(&started.to_string()),
+                )
+                .await?;
+        }
+        Ok(undo)
     }
 
     async fn follow(&self, target: &Target, job: &CommandJob<'_>) -> anyhow::Result<()> {

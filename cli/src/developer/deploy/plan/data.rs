@@ -76,6 +76,8 @@ pub(crate) type Migrations = BTreeMap<String, Vec<Script>>;
 pub(crate) struct Data {
     /// For the pods. Empty if nothing is to be replicated or kept local.
     pub(crate) annotations: BTreeMap<String, String>,
+    /// The names of the replicated SQLite databases.
+    pub(crate) databases: BTreeSet<String>,
     pub(crate) migrations: Migrations,
     pub(crate) warnings: Vec<String>,
     has_sqlite_files: bool,
@@ -145,6 +147,13 @@ impl Data {
             annotate(SHARED_ANNOTATION, &shared.join(","));
         }
         let bindings = Bindings::of(&data.annotations).context("--database")?;
+        if let Some(bindings) = &bindings {
+            let sqlite = without_volume
+                .iter()
+                .filter(|one| one.label != BLOBSTORE_LABEL);
+            data.databases
+                .extend(sqlite.map(|one| bindings.sqlite(&one.label)));
+        }
         for script in scripts {
             let setting = script.setting();
             check(setting, &script.label)?;

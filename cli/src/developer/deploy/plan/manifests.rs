@@ -191,7 +191,8 @@ impl Release<'_> {
     fn annotations(&self) -> Strings {
         let (plan, settings, scaling) = (self.plan, self.settings, self.settings.scaling);
         let is_reference = |setting: &Setting| matches!(setting, Setting::Reference { .. });
-        let restarts = plan.workload != Workload::Job && plan.env.values().any(is_reference);
+        let uses_secrets = plan.env.values().any(is_reference) || !settings.secret_files.is_empty();
+        let restarts = plan.workload != Workload::Job && uses_secrets;
         let has_scope = plan.uses_buckets || self.scope == BucketScope::Application;
         present([
             (

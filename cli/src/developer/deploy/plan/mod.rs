@@ -143,6 +143,7 @@ impl Plan {
                 ("variables", !plan.env.is_empty()),
                 ("arguments", !settings.args.is_empty()),
                 ("volumes", !settings.volumes.is_empty()),
+                ("Secret files", !settings.secret_files.is_empty()),
                 ("events", plan.events.is_some()),
                 ("sandbox settings", settings.sandbox_requests.is_some()),
             ] {

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use euston_images::Digest;
 use euston_spin::RUNTIME_CONFIG_PATH;
 use k8s_openapi::api::core::v1::{
-    Container, ContainerPort, EnvVar, EnvVarSource, PersistentVolumeClaimVolumeSource, PodSpec,
-    Probe, ResourceRequirements, SecretKeySelector, SecretVolumeSource, TCPSocketAction, Volume,
-    VolumeMount,
+    Container, ContainerPort, EnvVar, EnvVarSource, KeyToPath, PersistentVolumeClaimVolumeSource,
+    PodSpec, Probe, ResourceRequirements, SecretKeySelector, SecretVolumeSource, TCPSocketAction,
+    Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -144,6 +144,29 @@ fn volumes(plan: &Plan, settings: &Settings) -> (Vec<Volume>, Vec<VolumeMount>) 
         volumes.push(Volume {
             name,
             persistent_volume_claim: Some(source),
+            ..Volume::default()
+        });
+    }
+    // A mount of the one file leaves the rest of its directory visible.
+    for (index, file) in settings.secret_files.iter().enumerate() {
+        let (name, key) = (format!("secret-{index}"), &file.key);
+        mounts.push(VolumeMount {
+            sub_path: Some(key.clone()),
+            read_only: Some(true),
+            ..mount(&name, &file.name)
+        });
+        let secret = SecretVolumeSource {
+            secret_name: Some(file.secret.clone()),
+            items: Some(vec![KeyToPath {
+                key: key.clone(),
+                path: key.clone(),
+                ..KeyToPath::default()
+            }]),
+            ..SecretVolumeSource::default()
+        };
+        volumes.push(Volume {
+            name,
+            secret: Some(secret),
             ..Volume::default()
         });
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use euston_release::commands::{NAMED_WORKERS, Worker};
+use euston_release::commands::{NAMED_WORKERS, STARTED, Worker};
 use euston_release::{HTTP_PORTS, Objects, RELEASE, REQUEST};
 use euston_spin::{ENV_LISTEN_ADDR, RUNTIME_CONFIG_PATH};
 use serde_json::Value;
@@ -11,7 +11,8 @@ use crate::developer::deploy::cluster::json::{items, text};
 
 const GRACE_PERIOD: &str = "terminationGracePeriodSeconds";
 /// Fields that are named by their entries, or by their effects.
-const LISTED: [&str; 7] = [
+const LISTED: [&str; 8] = [
+    STARTED,
     NAMED_WORKERS,
     RELEASE,
     REQUEST,
@@ -132,6 +133,11 @@ fn settings(workload: &Value) -> Vec<(String, String)> {
             let claim = volume.and_then(|one| one["persistentVolumeClaim"]["claimName"].as_str());
             let description = match text(&mount["mountPath"]) {
                 RUNTIME_CONFIG_PATH => "runtime configuration".to_owned(),
+                path if volume.is_some_and(|one| one["secret"].is_object())
+                    && mount["subPath"].is_string() =>
+                {
+                    format!("Secret file {path}")
+                }
                 path => format!("volume {} at {path}", claim.unwrap_or(text(&mount["name"]))),
             };
             add(&description, description.clone());

@@ -9,14 +9,14 @@ use euston_api::scaling::{
     REPLICAS_MAX, REPLICAS_MIN, REQUESTS_PER_POD, SANDBOX_REQUESTS, SCALE_TO_ZERO,
 };
 use euston_data::names::{APPLICATION_ANNOTATION, LOCAL_ANNOTATION, SHARED_ANNOTATION};
-use euston_release::commands::RELEASE_COMMAND;
+use euston_release::commands::{RELEASE_COMMAND, STARTED};
 use euston_spin::{PREFIX_ANNOTATION, SCOPE_ANNOTATION};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::developer::deploy::cluster::json::items;
 
-/// Annotations of the Deployment that flags set, and those that only `euston.toml` sets.
-const FLAG_ANNOTATIONS: [&str; 2] = [SCALE_TO_ZERO, SCOPE_ANNOTATION];
+/// Annotations of the Deployment that every deployment resets, and those that only `euston.toml` sets.
+const FLAG_ANNOTATIONS: [&str; 3] = [SCALE_TO_ZERO, SCOPE_ANNOTATION, STARTED];
 const FILE_ANNOTATIONS: [&str; 5] = [
     REPLICAS_MIN,
     REPLICAS_MAX,
@@ -59,6 +59,20 @@ pub(crate) fn patch(wanted: &Value, live: &Value, has_file: bool) -> Value {
         keep_other_fields(&mut spec["template"]["spec"], &live["template"]["spec"]);
     }
     patch
+}
+
+/// The patch that gives a Deployment its `previous` scaling again, after the release in `written` has failed. `None` if that release did not change it.
+pub(crate) fn scaling(previous: &Value, written: &Value) -> Option<Value> {
+    let annotation = |object: &Value, key: &str| object["metadata"]["annotations"][key].clone();
+    let keys = [SCALE_TO_ZERO, REPLICAS_MIN, REPLICAS_MAX, REQUESTS_PER_POD].into_iter();
+    let changed = keys.filter(|key| annotation(previous, key) != annotation(written, key));
+    let changed = Map::from_iter(changed.map(|key| (key.to_owned(), annotation(previous, key))));
+    // An idle application is woken for the rollout.
+    let replicas = Some(&previous["spec"]["replicas"])
+        .filter(|count| **count != 0 && **count != written["spec"]["replicas"]);
+    let is_changed = !previous.is_null() && (replicas.is_some() || !changed.is_empty());
+    let spec = replicas.map_or(json!({}), |count| json!({"replicas": count}));
+    is_changed.then(|| json!({"kind": "Deployment", "metadata": {"name": previous["metadata"]["name"], "annotations": changed}, "spec": spec}))
 }
 
 fn unset_annotation(patch: &mut Value, live: &Value, key: &str) {

@@ -54,6 +54,8 @@ pub(crate) struct Settings {
     pub(crate) project_variables: Variables,
     /// They take precedence.
     pub(crate) flag_variables: Variables,
+    /// Each has the path of its file as the name.
+    pub(crate) secret_files: Vec<SecretReference>,
     /// Claims and their paths.
     pub(crate) volumes: Vec<(String, String)>,
     pub(crate) release: Option<ReleaseCommand>,
@@ -204,6 +206,7 @@ impl Settings {
                 secrets: flags.secret,
             },
             volumes: merged(flags.volume, base.volumes, |(_, path)| path),
+            secret_files: file.secret_files,
             release: file.release,
             workers: file.workers,
             port: flags.port.or(base.port),

@@ -243,14 +243,23 @@ async fn check_references(target: &Target, settings: &Settings, plan: &Plan) -> 
             "gateway.password-secret needs the keys username and password of the Secret {secret}; store each with `euston secret set {secret} KEY -n {namespace}`"
         );
     }
-    for (name, setting) in &plan.env {
-        if let Setting::Reference { secret, key } = setting {
-            let namespace = &target.namespace;
-            ensure!(
-                target.get("Secret", secret).await?["data"][key].is_string(),
-                "{name} needs the key {key} of the Secret {secret}; store it with `euston secret set {secret} {key} -n {namespace}`"
-            );
-        }
+    let variables = plan.env.iter().filter_map(|(name, setting)| match setting {
+        Setting::Reference { secret, key } => Some((name, secret, key)),
+        _ => None,
+    });
+    let files = settings.secret_files.iter();
+    for (name, secret, key) in variables.chain(files.map(|one| (&one.name, &one.secret, &one.key)))
+    {
+        let namespace = &target.namespace;
+        let source = if name.starts_with('/') {
+            " --from-file FILE"
+        } else {
+            ""
+        };
+        ensure!(
+            target.get("Secret", secret).await?["data"][key].is_string(),
+            "{name} needs the key {key} of the Secret {secret}; store it with `euston secret set {secret} {key}{source} -n {namespace}`"
+        );
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Explains why a running server is not ready, from the events of its readiness probe. No I/O.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use serde_json::Value;
@@ -35,8 +36,12 @@ pub(crate) fn diagnose(port: u64, events: &[Value], is_overdue: bool) -> Progres
             "the server listens on {at}, which only its own pod can reach; make it listen on 0.0.0.0:{port}"
         ));
     }
-    let why =
-        format!("the server listens on {list}, and not on port {port}; change `port` or --port");
+    let ports = list.split(", ").flat_map(str::parse::<SocketAddr>);
+    let lines = BTreeSet::from_iter(ports.map(|at| format!("`port = {}`", at.port())));
+    let lines = Vec::from_iter(lines).join(" or ");
+    let why = format!(
+        "the server listens on {list}, and not on port {port}; write {lines} at the top of euston.toml, or pass --port"
+    );
     match is_overdue {
         true => Progress::Blocked(format!(
             "{why}, or use --timeout if it opens that port later"
@@ -63,7 +68,7 @@ mod tests {
             (
                 Some("[::]:90"),
                 true,
-                "Blocked(\"the server listens on [::]:90, and not",
+                "Blocked(\"the server listens on [::]:90, and not on port 80; write `port = 90`",
             ),
             (
                 Some("0.0.0.0:90, [::1]:80"),

@@ -135,7 +135,7 @@ pub(crate) fn poll_interval(started: Instant) -> Duration {
     (started.elapsed() / 40).clamp(POLL_MIN, POLL_MAX)
 }
 
-fn without_restarts(template: &Value) -> Value {
+pub(crate) fn without_restarts(template: &Value) -> Value {
     let mut template = template.clone();
     for key in RESTARTS {
         annotate(&mut template, key, None);
