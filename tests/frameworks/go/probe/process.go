@@ -199,9 +199,11 @@ func init() {
 // enableLimiter uses up the collector's share of CPU time, as a pause of the process during a collection does.
 func enableLimiter() {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1))
-	sample := []metrics.Sample{{Name: "/gc/limiter/last-enabled:gc-cycle"}}
+	sample := []metrics.Sample{{Name: "/gc/limiter/last-enabled:gc-cycle"}, {Name: "/memory/classes/heap/objects:bytes"}}
 	metrics.Read(sample)
-	for before := sample[0].Value.Uint64(); sample[0].Value.Uint64() == before; metrics.Read(sample) {
+	// The heap grows only if the limiter is already enabled.
+	cycle, heapMax := sample[0].Value.Uint64(), sample[1].Value.Uint64()+8<<20
+	for ; sample[0].Value.Uint64() == cycle && sample[1].Value.Uint64() < heapMax; metrics.Read(sample) {
 		garbage = make([]byte, 64<<10)
 	}
 }

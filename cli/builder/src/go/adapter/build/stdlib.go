@@ -55,6 +55,7 @@ var edits = []edit{
 	prologue("runtime/mcache.go", "(c *mcache) refill", "countSpanRefill()"),
 	prologue("runtime/mgcpacer.go", "readGOMEMLIMIT", `if gogetenv("GOMEMLIMIT") == "" { return defaultMemoryLimit() }`),
 	prologue("runtime/mgclimit.go", "(l *gcCPULimiterState) limiting", "if garbageExceedsLimit() { return false }"),
+	prologue("runtime/mgcpacer.go", "(c *gcControllerState) resetLive", "recordUnexamined(bytesMarked)"),
 	prologue("runtime/lock_wasip1.go", "notetsleepg", "if ns < 0 { parkOnNote(n); return true }"),
 	prologue("runtime/lock_wasip1.go", "notewakeup", "if n.key > 1 { wakeParkedNote(n); return }"),
 

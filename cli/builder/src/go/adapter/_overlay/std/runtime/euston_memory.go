@@ -56,7 +56,15 @@ func garbageExceedsLimit() bool {
 	c := &gcController
 	limit := uint64(c.memoryLimit.Load())
 	used := c.mappedReady.Load() - c.heapFree.load()
-	return used > limit+limit/16 && used+c.heapMarked < limit+c.heapLive.Load()
+	return used > limit+limit/16 && used+c.heapMarked < limit+c.heapLive.Load()+unexamined
+}
+
+// The bytes that were allocated during the last collection. It has marked them, although they may be garbage.
+var unexamined uint64
+
+func recordUnexamined(marked uint64) {
+	live := gcController.heapLive.Load()
+	unexamined = min(live-min(gcController.triggered, live), marked)
 }
 
 // withHostResult runs a host call whose result has an unknown size, and keeps that result until read
