@@ -76,11 +76,13 @@ async fn a_failed_release_keeps_the_scaling_and_its_command_shows_in_both_status
     let before = scaling().await;
     assert!(!before.contains(&Value::Null), "{before:?}");
     write_project(&cluster, "wires.wasm", &[SERVER, "scaling.replicas = 1"]);
-    assert_fails(
-        &euston(&cluster, "deploy -- unknown"),
-        "keeps its previous scaling",
-    );
-    assert_eq!(scaling().await, before);
+    for _ in 0..2 {
+        assert_fails(
+            &euston(&cluster, "deploy -- unknown"),
+            "keeps its previous scaling",
+        );
+        assert_eq!(scaling().await, before);
+    }
 
     write_project(
         &cluster,

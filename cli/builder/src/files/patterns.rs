@@ -137,6 +137,12 @@ impl Docker {
         last.filter(|index| self.0[*index].excludes)
     }
 
+    /// Whether an exception names a path inside the directory.
+    pub(super) fn has_exception_in(&self, directory: &Path) -> bool {
+        let mut exceptions = self.0.iter().filter(|rule| !rule.excludes);
+        exceptions.any(|rule| Path::new(rule.pattern.as_str()).starts_with(directory))
+    }
+
     /// Whether a later exception may apply inside this excluded directory.
     pub(super) fn has_exception_after(&self, directory: &Path) -> bool {
         let later = self.excluding(directory).map(|index| &self.0[index..]);

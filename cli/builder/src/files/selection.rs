@@ -11,11 +11,12 @@ use super::patterns::{DOCKER, Docker, GIT, Git, has_within};
 use super::walk::{Entry, Lister, is_hidden};
 use super::{exclusions, generated, named, released};
 use crate::adapter;
-use crate::project::{FILE, Project};
+use crate::project::Project;
 use crate::tree::join;
 
 /// In the adapter's directory; see README.md.
 const LIST: &str = "files.json";
+const REMEDY: &str = "Under [build] in euston.toml, `ignore-file = true` leaves them out, and `false` hides this warning";
 /// A build command may leave these as they are, if they are current.
 const OUTPUT: [&str; 3] = ["dist", "build", "out"];
 
@@ -79,7 +80,11 @@ impl Filter {
     fn keep_around(&mut self, path: &Path, is_dir: bool) -> anyhow::Result<()> {
         let chain = Vec::from_iter(path.ancestors().filter(|one| *one != Path::new("")));
         for one in chain.into_iter().rev() {
-            if self.matches(one, is_dir || one != path)?
+            // The file then says which parts of the directory are needed.
+            let is_partial =
+                matches!(&self.file, IgnoreFile::Docker(rules) if rules.has_exception_in(one));
+            if !is_partial
+                && self.matches(one, is_dir || one != path)?
                 && (!self.has_exceptions(one) || self.matches(path, is_dir)?)
             {
                 self.kept.insert(one.to_owned());
@@ -250,6 +255,7 @@ impl Selection {
         let file = filter.as_ref().map_or("", Filter::name);
         let (mut listing, mut ignored, mut entered) =
             (Listing::default(), BTreeSet::new(), Vec::new());
+        let mut keys = Vec::new();
         let takes = |entry: &Entry, target: &Path| {
             let path = base.join(&entry.name);
             if adapter.is_some_and(|one| exclusions::is_by_product(one, &entry.path, entry.is_dir))
@@ -269,7 +275,8 @@ impl Selection {
                     return Ok(false);
                 }
             }
-            if entry.is_dir || adapter.is_none() && !follows {
+            let is_kept = adapter.is_none() && !follows;
+            if entry.is_dir || is_kept && self.follows_ignore_file.is_some() {
                 return Ok(true);
             }
             let why = exclusions::of_content(adapter, &entry.path);
@@ -277,6 +284,10 @@ impl Selection {
             else {
                 return Ok(true);
             };
+            if is_kept {
+                keys.push(path);
+                return Ok(true);
+            }
             ignored.remove(&path);
             listing.warnings.extend(self.withheld(&path, why, adapter));
             listing.excluded.insert(path, why.to_owned());
@@ -294,6 +305,21 @@ impl Selection {
         }
         entries.retain(|one| names.contains(&one.name));
         listing.entries = entries;
+        if !keys.is_empty() {
+            keys.sort();
+            let warning = format!(
+                "the image has the private keys in {}. {REMEDY}",
+                named(&keys)
+            );
+            listing.warnings.push(warning);
+        }
+        let missing = self
+            .kept
+            .iter()
+            .filter(|path| path.starts_with(base) && !self.directory.join(path).exists());
+        listing
+            .warnings
+            .extend(missing.map(|path| format!("build.keep: {path:?} does not exist")));
         let is_highest =
             |path: &&PathBuf| !path.ancestors().skip(1).any(|one| ignored.contains(one));
         let highest = Vec::from_iter(ignored.iter().filter(is_highest).cloned());
@@ -305,7 +331,7 @@ impl Selection {
             );
         } else if !highest.is_empty() {
             listing.warnings.push(format!(
-                "the image may have {}, although {file} excludes them. Under [build] in {FILE}, `ignore-file = true` leaves them out, and `false` hides this warning",
+                "the image may have {}, although {file} excludes them. {REMEDY}",
                 named(&highest)
             ));
         }
@@ -365,7 +391,12 @@ impl Listing {
                 .iter()
                 .filter(|(_, why)| why.starts_with(file));
             let paths = Vec::from_iter(ignored.map(|(path, _)| path.clone()));
-            (!paths.is_empty()).then(|| format!("{file} excludes {}", named(&paths)))
+            (!paths.is_empty()).then(|| {
+                format!(
+                    "{file} excludes {}; list what the application needs in `keep` under [build]",
+                    named(&paths)
+                )
+            })
         })
     }
 }

@@ -224,6 +224,31 @@ fn a_named_directory_is_filtered_unless_it_is_ignored_as_a_whole() {
     }
 }
 
+#[test]
+fn an_allow_list_selects_within_a_named_directory_and_a_kept_key_is_named() {
+    for (keys, expected, warning) in [
+        (
+            "ignore-file = true\nkeep = ['site/none']",
+            "ok",
+            "\"site/none\" does not exist",
+        ),
+        ("", "a id ok", "the private keys in \"site/id\""),
+    ] {
+        let settings = format!("static.directory = 'site'\n[build]\n{keys}");
+        let dir = project(&settings, ".dockerignore=*;!site/ok site/a site/ok");
+        write(dir.path(), "site/id", KEY);
+        let listing = selection(dir.path())
+            .directory(&dir.path().join("site"), &mut Lister::default())
+            .unwrap();
+        assert_eq!(names(&listing), expected);
+        assert!(
+            listing.warnings.concat().contains(warning),
+            "{:?}",
+            listing.warnings
+        );
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 100, rng_seed: RngSeed::Fixed(85), ..ProptestConfig::default() })]
 

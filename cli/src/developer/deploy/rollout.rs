@@ -261,8 +261,11 @@ pub(crate) async fn run(
 
 /// Undoes the scaling of a failed release, unless another deployment has followed. Returns whether it did.
 async fn keep_scaling(target: &Target, previous: &Value, written: &Value) -> anyhow::Result<bool> {
+    // The same release may have failed before.
+    let status = &previous["status"];
     let is_new_release = written["kind"] == "Deployment"
-        && written["spec"]["template"] != previous["spec"]["template"];
+        && (written["spec"]["template"] != previous["spec"]["template"]
+            || number(&status["replicas"]) > number(&status["updatedReplicas"]));
     let Some(patch) = reset::scaling(previous, written).filter(|_| is_new_release) else {
         return Ok(false);
     };

@@ -180,6 +180,10 @@ async fn set(session: &Session, secret: &str, key: &str, value: &[u8]) -> anyhow
     let domains = Vec::from_iter(rules.filter_map(|rule| rule["host"].as_str()));
     if !domains.is_empty() && ["username", "password", "auth"].contains(&key) {
         eprintln!("The login of {} uses the new value", domains.join(", "));
+    } else if users.is_empty() && key.contains('.') {
+        eprintln!(
+            "No application uses it yet. Add \"/PATH/{key}\" = \"{secret}\" to [secret-files] in euston.toml, and deploy"
+        );
     } else if users.is_empty() {
         eprintln!(
             "No application uses it yet. Add {key} = \"{secret}\" to [secrets] in euston.toml, and deploy"

@@ -91,7 +91,7 @@ pub(crate) fn program(path: &str, entry: &str) -> Result<(String, String), Strin
 pub(crate) fn kept(text: &str) -> Result<String, String> {
     let inner = shortest(text).filter(|path| !path.is_empty() && !text.starts_with('/'));
     let inner = inner.filter(|path| !path.contains(['*', '?']));
-    inner.ok_or_else(|| "expected a file or directory of the project, not a pattern".to_owned())
+    inner.ok_or_else(|| "expected a relative path inside the project, without wildcards".to_owned())
 }
 
 /// `reference` is `SECRET/KEY`, or `SECRET` if the key is the file's name.
@@ -145,8 +145,8 @@ mod tests {
             ("files.'/.euston/static' = 'b'", "reserved"),
             ("files = {'/a' = 'b', '/a/' = 'c'}", "/a is named twice"),
             ("build.keep = ['a']", "requires `ignore-file = true`"),
-            ("build.keep = ['*.mo']", "not a pattern"),
-            ("build.keep = ['../a']", "of the project"),
+            ("build.keep = ['*.mo']", "without wildcards"),
+            ("build.keep = ['../a']", "inside the project"),
             ("secret-files.a = 'b'", "\"SECRET/KEY\""),
             ("secret-files.'/a b' = 'c'", "SECRET or SECRET/KEY"),
             ("secret-files = {'/a' = 'b', '/a/b' = 'b'}", "/a is a file"),
