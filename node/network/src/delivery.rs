@@ -11,16 +11,18 @@ use crate::extensions::{
 };
 use crate::handler::{Handlers, Undelivered};
 use crate::http_port::HttpPort;
-use crate::message::{normalize_response, strip_hop_by_hop};
+use crate::message::strip_hop_by_hop;
 use crate::migration::{self, Migration};
 use crate::netpolicy::{Flow, NetPolicies, Peer, Protocol, guarded, unless_revoked};
 use crate::protocol::BackendProtocol;
 use crate::relay::Relay;
+use crate::server::{self, Switched, Upgrade};
 use crate::socket_table::{Client, RequestGuard, SocketTable};
 use crate::standby::WarmStandby;
+use crate::stream_client;
 use crate::table::ServiceTable;
 use crate::traffic::{FailureCause, Observer};
-use crate::{server, stream_client};
+use crate::upgrades::Asked;
 use futures::future::Either;
 use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -252,17 +254,27 @@ impl Delivery {
         to: SocketAddr,
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) {
-        let service = service_fn(move |request: Request<Incoming>| {
-            let (delivery, from) = (self.clone(), from.clone());
+        let switched = Arc::<Switched>::default();
+        let service = service_fn(|mut request: Request<Incoming>| {
+            let (delivery, from, switched) = (self.clone(), from.clone(), switched.clone());
             async move {
-                Ok::<_, Infallible>(match server::read_request(request, to.port(), None) {
-                    Ok(request) => delivery.respond(from, to, request).await,
-                    Err(response) => response,
-                })
+                let upgrade = Upgrade::of(&mut request);
+                let mut request = match server::read_request(request, to.port(), None) {
+                    Ok(request) => request,
+                    Err(response) => return Ok::<_, Infallible>(response),
+                };
+                if let Some(upgrade) = &upgrade {
+                    let (headers, relay) = (request.headers(), delivery.relay.clone());
+                    let asked = Asked::new(upgrade.protocol(), from.as_ref(), headers, relay);
+                    request.extensions_mut().insert(asked);
+                }
+                let response = delivery.respond(from, to, request).await;
+                Ok(switched.respond(upgrade, response))
             }
         });
         let never = CancellationToken::new();
         server::serve(io, service, true, never, Duration::ZERO).await;
+        switched.relay().await;
     }
 
     async fn respond(
@@ -279,7 +291,7 @@ impl Delivery {
         let mut outcome = self.deliver_unchecked(to, request).await;
         inbound.finish(&mut outcome);
         match outcome {
-            Ok(response) => normalize_response(response),
+            Ok(response) => response,
             Err(Undelivered::Refused { why, .. }) => plain(StatusCode::SERVICE_UNAVAILABLE, why),
             Err(Undelivered::Failed(error)) => plain(StatusCode::BAD_GATEWAY, &error.to_string()),
         }

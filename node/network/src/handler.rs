@@ -45,6 +45,12 @@ pub trait HttpHandler: Send + Sync {
         false
     }
 
+    /// Whether new connections should go to another pod. An upgrade request that it refuses cannot be sent elsewhere.
+    #[doc(hidden)]
+    fn refuses_connections(&self) -> bool {
+        false
+    }
+
     /// The number of requests that it still works on although their clients have left.
     fn unattended(&self) -> usize {
         0

@@ -16,6 +16,7 @@
 //! | `broker` | The address of Brokers, and the identities of Brokers and event deliveries |
 //! | `delivery`, `egress` | Pass a request to a pod of this node or to an external host, subject to NetworkPolicies |
 //! | `http_port` | The connections to a guest that listens behind an HTTP port of a Service |
+//! | `upgrades` | Passes upgrade requests from an HTTP handler to the sockets of its workers |
 //! | `activator` | Holds the requests of a Service that is scaled to zero |
 //! | [`traffic`] | Counts and traces requests per workload |
 //! | `server`, `stream_client`, `outside` | HTTP servers and clients; `message` has the rules for forwarding, and `identify` confirms which Service an address leads to |
@@ -71,6 +72,7 @@ mod table;
 mod topology;
 pub mod traffic;
 pub mod tunnel;
+mod upgrades;
 mod workload;
 
 #[doc(hidden)]
@@ -83,8 +85,9 @@ pub mod internal {
     pub use crate::gateway::{
         AccessLog, ExactPaths, PasswordSlot, RouteKey, Sockets, update_routes,
     };
-    pub use crate::podnet::listener_of;
+    pub use crate::podnet::{add_upgrade_port, listener_of};
     pub use crate::table::{CallClass, FIRST_CALLS, FirstCalls};
+    pub use crate::upgrades::{UpgradePorts, strip_client_headers};
 }
 
 #[doc(hidden)]

@@ -2,7 +2,9 @@
 
 use euston_api::release::{DELIVERY_PATHS, Declaration, EVENTS, Kind};
 use euston_network::Body;
-use euston_network::internal::{EVENT_OPTIONS, EventDelivery, EventRole, ExactPaths};
+use euston_network::internal::{
+    EVENT_OPTIONS, EventDelivery, EventRole, ExactPaths, strip_client_headers,
+};
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, Request, Uri};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -24,6 +26,7 @@ pub(crate) fn unmark(headers: &mut HeaderMap) {
     for name in [&MARK, &MARK_ALIAS, &EVENT_OPTIONS] {
         headers.remove(name);
     }
+    strip_client_headers(headers);
 }
 
 pub(crate) fn mark(headers: &mut HeaderMap, delivery: &EventDelivery) {

@@ -9,7 +9,7 @@ use crate::response::{await_content, error_response, is_open_trailers_only};
 use crate::site::{Served, Site};
 use crate::triggers::http::Dispatcher;
 use async_trait::async_trait;
-use euston_network::internal::{EventDelivery, WithoutGuest};
+use euston_network::internal::{EventDelivery, UpgradePorts, WithoutGuest};
 use euston_network::{Body, CPU_BOUND, HttpHandler, SendError, Undelivered, plain, restore_scheme};
 use euston_sandbox::{Container, HandleError, HandlerStart, PeerAddress, Permission};
 use euston_site::names;
@@ -43,6 +43,8 @@ pub struct Listener {
     /// Routes requests by the manifest. Without one, the only component gets all of them.
     dispatcher: Option<Arc<Dispatcher>>,
     site: Option<Arc<Site>>,
+    /// Set for a resident container.
+    upgrades: Option<Arc<UpgradePorts>>,
     /// Called for each request that is rejected for lack of memory.
     on_no_memory: Option<Box<dyn Fn() + Send + Sync>>,
     permission: Option<Arc<dyn Permission>>,
@@ -68,6 +70,7 @@ impl Listener {
             container,
             dispatcher,
             site: None,
+            upgrades: None,
             on_no_memory: None,
             permission,
             timeouts,
@@ -87,6 +90,11 @@ impl Listener {
 
     pub(crate) fn with_site(mut self, site: Option<Arc<Site>>) -> Self {
         self.site = site;
+        self
+    }
+
+    pub(crate) fn with_upgrades(mut self, ports: &Arc<UpgradePorts>) -> Self {
+        self.upgrades = self.container.is_resident().then(|| ports.clone());
         self
     }
 
@@ -123,6 +131,23 @@ impl Listener {
             return plain(StatusCode::FORBIDDEN, ONLY_EVENTS);
         }
         response
+    }
+
+    /// Sends an upgrade request to a worker's socket. Returns the request if there is none.
+    async fn upgrade(
+        &self,
+        ports: &UpgradePorts,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, Box<Request<Body>>> {
+        let after = self.timeouts.start.unwrap_or(self.timeouts.request);
+        // Workers announce their sockets while they start.
+        if tokio::time::timeout(after, self.container.listened(&[]))
+            .await
+            .is_err()
+        {
+            return Ok(error_response(&HandleError::Timeout(after)));
+        }
+        Ok(ports.send(request, after)?.await)
     }
 
     async fn forward(&self, mut request: Request<Body>) -> Result<Response<Body>, HandleError> {
@@ -294,6 +319,15 @@ impl HttpHandler for Listener {
             asks_if_cpu_bound = request.headers_mut().remove(&CPU_BOUND).is_some();
             deliveries::unmark(request.headers_mut());
         }
+        // Before the site, because a page and a WebSocket may have the same path.
+        if let Some(ports) = &self.upgrades
+            && UpgradePorts::is_asked(&request)
+        {
+            match Box::pin(self.upgrade(ports, request)).await {
+                Ok(response) => return Ok(response),
+                Err(ordinary) => request = *ordinary,
+            }
+        }
         // Before the recorder, whose few samples are for the handler.
         let mut page = None;
         if let Some(site) = &self.site
@@ -354,6 +388,11 @@ impl HttpHandler for Listener {
 
     fn is_starting(&self) -> bool {
         self.container.is_starting()
+    }
+
+    fn refuses_connections(&self) -> bool {
+        self.draining.load(Ordering::SeqCst)
+            && self.upgrades.as_ref().is_some_and(|ports| ports.is_used())
     }
 
     fn queued(&self) -> usize {

@@ -111,6 +111,7 @@ impl ContainerRuntime {
                 permission: config.permission.clone(),
                 trust: Trust::new(&self.net, mounts.clone(), &process.env, output.clone()),
                 hints: Hints::new(output.clone()),
+                upgrades: Arc::default(),
             }),
             mounts,
             output,
@@ -192,7 +193,9 @@ impl ContainerRuntime {
                 event_paths,
                 recorder,
             );
-            let new = new.with_site(image.site.clone());
+            let new = new
+                .with_site(image.site.clone())
+                .with_upgrades(&resources.network.upgrades);
             let (new, open) = self.expose(new, config.role, ip, plan.port, &confinement)?;
             (listener, ports) = (Some(new), open);
         }

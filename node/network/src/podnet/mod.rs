@@ -28,6 +28,7 @@ use crate::table::{Load, PortRef, Service, ServiceTable};
 use crate::topology::{PodNetConfig, Topology};
 use crate::traffic::{Observer, Snapshot, Traffic};
 use crate::tunnel;
+use crate::upgrades::UpgradePorts;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use std::io;
@@ -61,6 +62,19 @@ pub async fn listener_of(net: &PodNet, at: SocketAddr) -> Listener {
         Some(_) => Listener::Http,
         None => net.delivery.listener(at),
     }
+}
+
+/// Adds the socket that listens on a loopback port of a pod of this node to `ports`. Only its own pod can then connect to it.
+///
+/// # Errors
+/// `ConnectionRefused` if there is no such socket.
+pub fn add_upgrade_port(
+    net: &PodNet,
+    ports: &UpgradePorts,
+    pod: IpAddr,
+    port: u16,
+) -> io::Result<()> {
+    ports.add(&net.delivery.sockets, pod, port)
 }
 
 impl PodNet {

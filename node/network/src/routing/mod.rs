@@ -33,6 +33,7 @@ use crate::table::names::{self, BROKER_ADDRESS, Resolved};
 use crate::table::{OwnRoute, PortRef, Scope, Service, ServiceTable, Use};
 use crate::topology::Topology;
 use crate::traffic::{Observer, error_type};
+use crate::upgrades::declare_scheme;
 use balance::{Balancer, Entry, TargetPort};
 use euston_shares::Tenant;
 use forward::{deny_tls, limits};
@@ -419,15 +420,16 @@ impl Router {
     }
 
     /// Sends an upgrade request, such as for WebSocket, to a Service's port. It gets its own
-    /// connection, which the server may then take over. An HTTP component responds as usual.
+    /// connection, which the server may then take over. A `wasi:http` component responds as usual.
     async fn upgrade(
         &self,
         service: Arc<Service>,
         port: usize,
         scope: Scope,
         client: IpAddr,
-        request: Request<Body>,
+        mut request: Request<Body>,
     ) -> Result<Response<Body>, SendError> {
+        declare_scheme(&mut request);
         let target = self
             .balancer
             .splitter

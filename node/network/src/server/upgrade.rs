@@ -29,6 +29,10 @@ impl Upgrade {
         })
     }
 
+    pub(crate) fn protocol(&self) -> HeaderValue {
+        self.protocol.clone()
+    }
+
     /// Adds its fields again, after those of the client's connection were removed.
     pub(crate) fn restore(&self, headers: &mut HeaderMap) {
         headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));

@@ -25,6 +25,7 @@ pub(crate) struct AcceptQueue {
     /// The free backlog; set when the socket starts listening.
     room: OnceLock<Arc<Semaphore>>,
     pub(super) is_draining: AtomicBool,
+    is_hidden: AtomicBool,
     attachment: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
@@ -39,6 +40,15 @@ impl AcceptQueue {
     /// Whether requests are to be refused. Count the request first, so that either it or the drain sees the other.
     pub(crate) fn is_draining(&self) -> bool {
         self.is_draining.load(Ordering::SeqCst)
+    }
+
+    /// Makes the socket unreachable from outside its pod. Returns whether it was already.
+    pub(crate) fn hide(&self) -> bool {
+        self.is_hidden.swap(true, Ordering::SeqCst)
+    }
+
+    pub(super) fn is_visible(&self) -> bool {
+        self.is_open() && !self.is_hidden.load(Ordering::SeqCst)
     }
 
     /// State of a higher layer, which ends with the socket. `None` if it has another type.
@@ -81,7 +91,7 @@ impl AcceptQueue {
         }
     }
 
-    pub(super) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.room.get().is_some_and(|room| !room.is_closed())
     }
 

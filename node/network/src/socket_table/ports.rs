@@ -71,7 +71,7 @@ impl SocketTable {
     }
 
     /// The listener on a port of a pod of this node. With `loopback`, also one that is bound only
-    /// to loopback.
+    /// to loopback, but never a [hidden](AcceptQueue::hide) one.
     pub(crate) fn listener(
         &self,
         at: SocketAddr,
@@ -87,7 +87,7 @@ impl SocketTable {
             .into_iter()
             .filter(|ip| loopback || *ip == at.ip());
         let listener = addresses.find_map(|ip| ports.listener(SocketAddr::new(ip, at.port())))?;
-        Some((listener, ports))
+        listener.is_visible().then_some((listener, ports))
     }
 }
 
@@ -234,7 +234,7 @@ impl PodPorts {
     }
 
     pub(crate) fn listening(&self) -> Vec<SocketAddr> {
-        self.space.lock().tcp.addresses(AcceptQueue::is_open)
+        self.space.lock().tcp.addresses(AcceptQueue::is_visible)
     }
 
     /// The accept queue of the listener for this address.

@@ -81,7 +81,8 @@ impl LocalSockets {
         to: SocketAddr,
         dialed: SocketAddr,
     ) -> io::Result<Stream> {
-        if self.delivery.handlers.get(to).is_none() {
+        let handler = self.delivery.handlers.get(to);
+        if handler.is_none_or(|handler| handler.refuses_connections()) {
             return Err(refused(to));
         }
         let (near, far) = client.pair(dialed);

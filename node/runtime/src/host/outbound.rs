@@ -4,6 +4,7 @@ use crate::fencing;
 use crate::host::hints::{Hints, is_localhost};
 use crate::host::trust::Trust;
 use async_trait::async_trait;
+use euston_network::internal::UpgradePorts;
 use euston_network::{Body, Caller, PodNet, SendError, SendOptions};
 use euston_sandbox::{OutboundError, OutboundHttp, OutboundOptions, Permission};
 use http::uri::Scheme;
@@ -17,6 +18,7 @@ pub(crate) struct Outbound {
     pub(crate) permission: Option<Arc<dyn Permission>>,
     pub(crate) trust: Arc<Trust>,
     pub(crate) hints: Arc<Hints>,
+    pub(crate) upgrades: Arc<UpgradePorts>,
 }
 
 #[async_trait]

@@ -3,6 +3,7 @@
 use crate::fencing;
 use crate::host::outbound::Outbound;
 use bytes::Bytes;
+use euston_network::internal::add_upgrade_port;
 use euston_network::sockets::{LookupError, Stream, TcpPort, UdpPort};
 use euston_sandbox::sockets::{self as guest, NameError, SocketPermit};
 use futures::future::BoxFuture;
@@ -52,6 +53,10 @@ impl guest::Sockets for Outbound {
     fn bind_datagrams(&self, at: SocketAddr) -> io::Result<Arc<dyn guest::Datagrams>> {
         let port = self.net.bind_udp(&self.caller, at)?;
         Ok(Arc::new(Datagrams(port)))
+    }
+
+    fn take_upgrades(&self, port: u16) -> io::Result<()> {
+        add_upgrade_port(&self.net, &self.upgrades, self.caller.ip, port)
     }
 
     fn lookup(&self, name: String) -> BoxFuture<'static, Result<Vec<IpAddr>, NameError>> {

@@ -350,7 +350,7 @@ fn the_pod_network_imports_only_lower_layers() {
             &["sockets", "tunnel"],
             &["broker"],
             &["delivery", "egress"],
-            &["activator", "http_port", "identify", "traffic"],
+            &["activator", "http_port", "identify", "traffic", "upgrades"],
             &["name_server", "outside", "server", "stream_client"],
             &["table", "extensions"],
             &["standby", "remote", "event"],

@@ -6,6 +6,10 @@ use crate::state::Guest;
 use http::HeaderMap;
 use wasmtime::component::Linker;
 
+#[derive(Debug, thiserror::Error)]
+#[error("euston:process/server cannot send upgrades to the port: {0}")]
+struct NoUpgrades(std::io::Error);
+
 /// Traps if the guest does not collect its tokens.
 fn worker(guest: &Guest) -> wasmtime::Result<Option<&Worker>> {
     let worker = guest.worker.as_deref();
@@ -33,6 +37,14 @@ pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     let mut server = linker.instance("euston:process/server@0.1.0")?;
     server.func_wrap("listen", |mut store, (): ()| {
         Ok((store.data_mut().worker.as_deref_mut().map(Worker::listen),))
+    })?;
+    server.func_wrap("upgrades", |mut store, (port,): (u16,)| {
+        let guest = store.data_mut();
+        if guest.worker.is_some() {
+            let taken = guest.socket_view().net().take_upgrades(port);
+            taken.map_err(NoUpgrades)?;
+        }
+        Ok(())
     })?;
     server.func_wrap("accept", |store, (): ()| {
         Ok((worker(store.data())?.and_then(Worker::accept),))

@@ -65,6 +65,10 @@ pub(crate) struct SocketsView<'a> {
 }
 
 impl<'a> SocketsView<'a> {
+    pub(crate) fn net(&self) -> &dyn Sockets {
+        &*self.sockets.net
+    }
+
     pub(crate) fn new(
         sockets: &'a mut GuestSockets,
         table: &'a mut ResourceTable,

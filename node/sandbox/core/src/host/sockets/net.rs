@@ -43,6 +43,15 @@ pub trait Sockets: Send + Sync {
 
     /// Resolves a name to at least one address.
     fn lookup(&self, name: String) -> BoxFuture<'static, Result<Vec<IpAddr>, NameError>>;
+
+    /// Sends the container's upgrade requests to the socket that listens on this loopback port.
+    ///
+    /// # Errors
+    /// `ConnectionRefused` if there is none.
+    #[doc(hidden)]
+    fn take_upgrades(&self, _port: u16) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// Why a name has no address.
