@@ -8,7 +8,7 @@ use euston_agent::EvictionThresholds;
 use crate::common::parse::duration;
 use crate::machine::registration::Registration;
 
-/// Registration, host paths, eviction, shutdown and metrics.
+/// Registration, host paths, eviction, shutdown, metrics and threads.
 #[derive(Args, Debug, Clone)]
 pub(crate) struct PodArgs {
     #[command(flatten)]
@@ -30,14 +30,21 @@ pub(crate) struct PodArgs {
     /// Count requests per workload, for /metrics, the dashboard and autoscaling on requests per second
     #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     pub(crate) workload_metrics: bool,
+    /// Let Python processes start threads. They use an unfinished feature of wasmtime, so turn this off if you do not
+    /// trust all images
+    #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+    pub(crate) guest_threads: bool,
 }
 
 impl PodArgs {
-    /// Applies the flags to a node's configuration.
+    /// Applies the flags to a node's configuration, which has its runtime already.
     pub(crate) fn settle(&self, config: &mut euston_agent::AgentConfig) {
         self.registration.apply(config);
         config.allow_host_path = self.allow_host_path;
         config.workload_metrics = self.workload_metrics;
+        if let Some(runtime) = &config.runtime {
+            runtime.set_guest_threads(self.guest_threads);
+        }
         if let Some(thresholds) = &self.eviction_hard {
             config.eviction = thresholds.clone();
         }

@@ -61,6 +61,12 @@ impl Runtime {
         Self(self.0.for_tenant(tenant))
     }
 
+    /// Whether commands that start from now on get stacks for threads, from `euston:process/stacks`. They do by default. The setting
+    /// applies to all clones of this runtime.
+    pub fn set_guest_threads(&self, is_on: bool) {
+        self.0.set_guest_threads(is_on);
+    }
+
     /// Images whose code came from a [`CodeSource`].
     pub fn code_fetched(&self) -> u64 {
         self.0.code_fetched()

@@ -71,7 +71,7 @@ pub const TABLE: &[Interface] = &[
         .can("send and receive UDP packets").inherited_as(HOSTS),
     row(Sockets, Network, P3, &["wasi:sockets/types"])
         .can(TCP).inherited_as(HOSTS),
-    row(Wasi, Sandbox, &["0.1.x"], &["euston:process/signals", "euston:process/readiness", "euston:process/server", "euston:process/terminal", "euston:process/tls"]),
+    row(Wasi, Sandbox, &["0.1.x"], &["euston:process/signals", "euston:process/readiness", "euston:process/server", "euston:process/terminal", "euston:process/tls", "euston:process/stacks"]),
     row(Wasi, Sandbox, &["0.1.x"], &["euston:files/unix"]),
     row(Wasi, Sandbox, &["0.1.x"], &["euston:ciphers/aes-gcm"]),
     row(Tls, Network, &["0.2.0-draft"], &["wasi:tls/types"])

@@ -8,9 +8,10 @@ use crate::engine::LARGE_STACK_BYTES;
 use crate::error::StartError;
 use crate::exit::Exit;
 use crate::host::open_files::FILE_HANDLES_MAX;
+use crate::host::process::Stacks;
 use crate::host::sockets::SOCKET_HANDLES_MAX;
 use crate::http::resident::Worker;
-use crate::image::{Command, Image, Linked};
+use crate::image::{Command, Image, Linked, stacks};
 use crate::pool::SlotPermit;
 use crate::process::Process;
 use crate::runtime::Host;
@@ -137,6 +138,9 @@ fn configure(store: &mut Store<Guest>, shared: &Arc<Shared>) {
         .any(|name| name.starts_with("euston:files/"))
     {
         store.set_max_component_handles(store.max_component_handles() + FILE_HANDLES_MAX);
+    }
+    if stacks::is_imported(info) {
+        Stacks::install(store, shared.host.stacks(), shared.cpu.tenant.clone());
     }
     let guest = store.data_mut();
     guest.process.clone_from(&shared.process);

@@ -163,6 +163,8 @@ fn code() -> Config {
         .wasm_component_model(true)
         // Required by WASI 0.3.
         .wasm_component_model_async(true)
+        // Only for the code that `image::stacks` appends. Admission refuses an image that uses this.
+        .wasm_component_model_threading(true)
         // Shared memories bypass the memory limit and the pools, so images that use them are
         // rejected.
         .wasm_threads(false)

@@ -330,6 +330,17 @@ impl Limits {
         self.accounts.reserve(bytes)
     }
 
+    /// Charges host memory that the sandbox holds until it ends, or nothing if that does not fit.
+    pub(crate) fn try_charge(&mut self, bytes: u64) -> Result<(), OutOfMemory> {
+        self.accounts.take(bytes).map(|()| self.held += bytes)
+    }
+
+    /// The same for memory that is in use already, so that a failure must end the guest.
+    pub(crate) fn charge(&mut self, bytes: u64) -> Result<(), OutOfMemory> {
+        self.try_charge(bytes)
+            .inspect_err(|error| self.denied = Some(error.clone()))
+    }
+
     async fn take(&mut self, bytes: u64) -> Result<(), OutOfMemory> {
         let total = self.held.saturating_add(bytes);
         if total > self.own_limit {

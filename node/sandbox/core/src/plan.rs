@@ -171,6 +171,12 @@ impl fmt::Display for PoolPlan {
 }
 
 impl Machine {
+    /// The stacks that guests' threads may have beside `slots`. Each takes two mappings, and together they get half of the reserve.
+    pub(crate) fn thread_stacks(&self, slots: u32) -> usize {
+        let others = u64::from(slots) * MAPS_PER_SLOT + MAPS_RESERVED / 2;
+        (self.max_maps.saturating_sub(others) / 2) as usize
+    }
+
     /// Looks at the machine this process runs on.
     pub(crate) fn detect() -> Self {
         Self {

@@ -7,7 +7,7 @@ use crate::host::file_writes::{CreationModes, Spaces, p1};
 use crate::host::mount::Files;
 use crate::host::open_files::{FileAccounts, OpenFiles};
 use crate::host::outbound::Hooks;
-use crate::host::process::Readiness;
+use crate::host::process::{Readiness, Stacks};
 use crate::host::services::{Extensions, HostServices};
 use crate::host::sockets::{GuestSockets, SocketsView};
 use crate::host::stdio::{Sink, Source};
@@ -175,6 +175,7 @@ impl Template {
                 cpu: Arc::clone(&self.accounts.cpu),
                 process: None,
                 readiness: None,
+                stacks: None,
                 worker: None,
                 echo: self.input.echo(),
                 tls: None,
@@ -234,18 +235,18 @@ fn store<T: Limited>(engine: &Engine, data: T) -> Store<T> {
     let call_bytes_max = store.data_mut().limits().call_bytes_max();
     store.set_hostcall_fuel(call_bytes_max as usize);
     store.set_epoch_deadline(1);
+    store.epoch_deadline_callback(|_| Ok(end_slice()));
+    store
+}
+
+/// What a running guest does at a tick.
+pub(crate) fn end_slice() -> UpdateDeadline {
+    if !slice::expire() {
+        return UpdateDeadline::Continue(1);
+    }
     // tokio's own yield: it lets the worker poll timers and I/O before this guest goes on, which
     // waking ourselves would not.
-    store.epoch_deadline_callback(|_| {
-        if !slice::expire() {
-            return Ok(UpdateDeadline::Continue(1));
-        }
-        Ok(UpdateDeadline::YieldCustom(
-            1,
-            Box::pin(tokio::task::yield_now()),
-        ))
-    });
-    store
+    UpdateDeadline::YieldCustom(1, Box::pin(tokio::task::yield_now()))
 }
 
 /// Store data that has a limiter.
@@ -262,6 +263,8 @@ pub(crate) struct Guest {
     pub(crate) process: Option<Arc<Process>>,
     /// Created by the first use of `euston:process/readiness`.
     pub(crate) readiness: Option<Readiness>,
+    /// Set for a command that imports `euston:process/stacks`.
+    pub(crate) stacks: Option<Box<Stacks>>,
     /// Set in a resident container.
     pub(crate) worker: Option<Box<Worker>>,
     pub(crate) echo: Option<Echo>,

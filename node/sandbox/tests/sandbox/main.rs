@@ -28,4 +28,5 @@ mod resident;
 mod reuse;
 mod shared_modules;
 mod sockets;
+mod stacks;
 mod wasi03;

@@ -173,8 +173,8 @@ pub(super) async fn run(setup: Setup, channel: Channel) -> anyhow::Result<()> {
     };
     let client = config.client.clone();
     config.exclusive = !is_of_server;
-    (node.configure)(&mut config)?;
     config.runtime = Some(runtime);
+    (node.configure)(&mut config)?;
     let agent = Box::pin(Agent::start_supervised(config, supervision)).await;
     let agent = agent.with_context(|| format!("cannot start the node {name}"))?;
     sender.send(&FromNode::Started);

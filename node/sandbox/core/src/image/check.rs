@@ -1,9 +1,9 @@
 //! Admission of a binary: whether the host provides its imports and can call its exports. Needs no engine.
 
-use super::Image;
 use super::adapt::{self, each_section};
-use super::encoding::{EXPORT_SECTION, IMPORT_SECTION};
+use super::encoding::{ALIAS_SECTION, EXPORT_SECTION, IMPORT_SECTION, TYPE_SECTION};
 use super::inspect::{ImageInfo, ImageKind};
+use super::{Image, stacks};
 use crate::error::ImageError;
 use crate::host::wasip1;
 use bytes::Bytes;
@@ -14,9 +14,6 @@ use wasmparser::{
     ComponentOuterAliasKind, ComponentType, ComponentTypeRef, InstanceTypeDeclaration,
     SectionLimited, TypeBounds,
 };
-
-const ALIAS_SECTION: u8 = 6;
-const TYPE_SECTION: u8 = 7;
 
 /// Checks by its imports and exports that a node can run a binary. Describes it as it would run: a wasip1 module with WIT
 /// bindings as a component.
@@ -42,6 +39,7 @@ pub(crate) fn admit(wasm: Bytes) -> Result<(Bytes, ImageInfo), ImageError> {
     match info.kind {
         ImageKind::Module => missing.retain(|import| !wasip1::provides(import)),
         ImageKind::Component => {
+            stacks::refuse_built_ins(&wasm)?;
             missing.retain(|import| {
                 euston_interfaces::find(import.strip_prefix(DENIED_PREFIX).unwrap_or(import))
                     .is_none()
@@ -64,6 +62,9 @@ pub(crate) fn admit(wasm: Bytes) -> Result<(Bytes, ImageInfo), ImageError> {
         return Err(ImageError::UnknownImports { imports: missing });
     }
     Image::check_entries(&info)?;
+    if stacks::is_imported(&info) {
+        wasm = stacks::link(&wasm, &info)?;
+    }
     Ok((wasm, info))
 }
 

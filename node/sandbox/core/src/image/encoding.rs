@@ -3,8 +3,15 @@
 /// The magic number and the version.
 pub(super) const HEADER_BYTES: usize = 8;
 pub(super) const CUSTOM_SECTION: u8 = 0;
+pub(super) const MODULE_SECTION: u8 = 1;
+pub(super) const CORE_INSTANCE_SECTION: u8 = 2;
+pub(super) const CORE_TYPE_SECTION: u8 = 3;
+pub(super) const ALIAS_SECTION: u8 = 6;
+pub(super) const TYPE_SECTION: u8 = 7;
+pub(super) const CANONICAL_SECTION: u8 = 8;
 pub(super) const IMPORT_SECTION: u8 = 10;
 pub(super) const EXPORT_SECTION: u8 = 11;
+pub(super) const CORE_INSTANCE_SORT: u8 = 0x12;
 
 pub(super) fn write_section(into: &mut Vec<u8>, id: u8, body: &[u8]) {
     into.push(id);

@@ -67,7 +67,7 @@ pub(crate) fn applies(wasm: &[u8], info: &ImageInfo) -> bool {
         && Parser::new(0).parse_all(wasm).all(is_synchronous)
 }
 
-/// Whether a function runs on the stack of its caller.
+/// Whether a function runs on the stack of its caller, or on one that the node [has counted](super::stacks).
 fn shares_stack(function: &CanonicalFunction) -> bool {
     match function {
         CanonicalFunction::Lift { options, .. } | CanonicalFunction::Lower { options, .. } => {
@@ -75,7 +75,10 @@ fn shares_stack(function: &CanonicalFunction) -> bool {
         }
         CanonicalFunction::ResourceNew { .. }
         | CanonicalFunction::ResourceDrop { .. }
-        | CanonicalFunction::ResourceRep { .. } => true,
+        | CanonicalFunction::ResourceRep { .. }
+        | CanonicalFunction::ThreadIndex
+        | CanonicalFunction::ThreadNewIndirect { .. }
+        | CanonicalFunction::ThreadSuspendThenResume { .. } => true,
         _ => false,
     }
 }

@@ -17,6 +17,7 @@ pub(crate) mod modules;
 mod old_module;
 pub(crate) mod shared;
 pub(crate) mod split;
+pub(crate) mod stacks;
 
 use crate::error::{ImageError, wasmtime_chain};
 use crate::host::Linkers;

@@ -35,7 +35,7 @@ use loaded::Loaded;
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use wasmtime::Engine;
@@ -102,6 +102,9 @@ pub(crate) struct Host {
     pub(crate) read_ahead: Pool,
     /// Sandboxes that handle a single request.
     pub(crate) answering: AtomicUsize,
+    /// The stacks of guests' threads.
+    stacks: Pool,
+    has_guest_threads: AtomicBool,
     plan: PoolPlan,
     linkers: Linkers,
     cache: CodeCache,
@@ -126,7 +129,8 @@ impl Runtime {
         purpose: Purpose,
         rare: RareBindings,
     ) -> Result<Self, SandboxError> {
-        let wanted = PoolPlan::new(Machine::detect(), config.memory_budget_bytes);
+        let machine = Machine::detect();
+        let wanted = PoolPlan::new(machine, config.memory_budget_bytes);
         let (engine, plan) = engine::build(wanted)?;
         let cache = CodeCache::open(&config.cache_dir, config.cache_bytes_max, &engine)?;
         let linkers = Linkers::new(&engine, rare)?;
@@ -159,6 +163,8 @@ impl Runtime {
                 pool: Slots::new(plan.slots, plan.command_slots),
                 read_ahead: Pool::new(NODE_READ_AHEAD_BYTES),
                 answering: AtomicUsize::new(0),
+                stacks: Pool::new(machine.thread_stacks(plan.slots)),
+                has_guest_threads: AtomicBool::new(true),
                 images: Loaded::new(),
                 modules: Loaded::new(),
                 compiler: config.compiler,
@@ -190,6 +196,10 @@ impl Runtime {
             tenant: tenant.clone(),
             ..self.clone()
         }
+    }
+
+    pub fn set_guest_threads(&self, is_on: bool) {
+        self.inner.has_guest_threads.store(is_on, Ordering::Relaxed);
     }
 
     pub fn code_fetched(&self) -> u64 {
@@ -243,6 +253,12 @@ impl Host {
     /// Spawns a task on the threads that run guests.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.threads.handle().spawn(task);
+    }
+
+    /// `None` if guests may not have threads.
+    pub(crate) fn stacks(&self) -> Option<Pool> {
+        let is_on = self.has_guest_threads.load(Ordering::Relaxed);
+        is_on.then(|| self.stacks.clone())
     }
 
     pub(crate) fn plan_command_slots(&self) -> usize {

@@ -2,9 +2,11 @@
 
 mod readiness;
 mod server;
+mod stacks;
 pub(super) mod tls;
 
 pub(crate) use readiness::{Notifier, Readiness};
+pub(crate) use stacks::Stacks;
 
 use crate::process::Subscription;
 use crate::state::Guest;
@@ -34,6 +36,7 @@ pub(super) fn link(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
         Ok(())
     })?;
     server::link(linker)?;
+    stacks::link(linker)?;
     link_readiness(linker)
 }
 

@@ -8,8 +8,10 @@ mod core_module;
 mod tests;
 
 use super::encoding::{
-    EXPORT_SECTION, HEADER_BYTES, IMPORT_SECTION, write_length, write_name, write_section,
+    ALIAS_SECTION, CORE_INSTANCE_SECTION, CORE_INSTANCE_SORT, CORE_TYPE_SECTION, EXPORT_SECTION,
+    HEADER_BYTES, IMPORT_SECTION, MODULE_SECTION, write_length, write_name, write_section,
 };
+use super::stacks::START_TYPE;
 use bytes::Bytes;
 use core_module::{CoreModule, MEMORY_INSTANCE, entries, sections};
 use wasmparser::{
@@ -17,14 +19,9 @@ use wasmparser::{
     ComponentOuterAliasKind, ComponentTypeRef, Instance, Parser,
 };
 
-const MODULE_SECTION: u8 = 1;
-const CORE_INSTANCE_SECTION: u8 = 2;
-const CORE_TYPE_SECTION: u8 = 3;
 const COMPONENT_SECTION: u8 = 4;
 const INSTANCE_SECTION: u8 = 5;
-const ALIAS_SECTION: u8 = 6;
 const MODULE_SORT: [u8; 2] = [0, 0x11];
-const CORE_INSTANCE_SORT: u8 = 0x12;
 
 /// A module with less code stays in its component.
 const CODE_BYTES_MIN: usize = 64 << 10;
@@ -103,6 +100,7 @@ struct Scope {
     instances: Vec<usize>,
     module_count: usize,
     instance_count: usize,
+    core_type_count: usize,
 }
 
 impl Splitter<'_> {
@@ -174,7 +172,8 @@ impl Splitter<'_> {
         let mut section = vec![1, 0];
         write_name(&mut section, &import);
         section.extend(MODULE_SORT);
-        write_length(&mut section, number);
+        write_length(&mut section, root.core_type_count);
+        root.core_type_count += 1;
         let index = root.add_module(IMPORT_SECTION, &section);
         self.modules.push(Extracted { import, key, wasm });
         if self.scopes.len() == 1 {
@@ -275,7 +274,10 @@ impl Scope {
     fn copy(&mut self, id: u8, body: &[u8]) -> Option<()> {
         let mut kinds = Vec::new();
         match id {
-            // The types of the imported modules must be the only ones.
+            CORE_TYPE_SECTION if body == START_TYPE && self.core_type_count == 0 => {
+                self.core_type_count = 1;
+            }
+            // The types of the imported modules would change the indices of further ones.
             CORE_TYPE_SECTION => return None,
             IMPORT_SECTION => {
                 for (import, _) in entries::<ComponentImport<'_>>(body)? {
