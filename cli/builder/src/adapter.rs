@@ -111,6 +111,7 @@ pub(crate) fn environment(file: &Settings, variables: &[String]) -> Environment 
         "install": if file.packages.installs_project { "project" } else { "dependencies" },
         "omit": file.packages.omit,
         "override": file.packages.overrides,
+        "compile": file.packages.compile,
         "scripts": file.packages.scripts,
     });
     [

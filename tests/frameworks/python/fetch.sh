@@ -44,7 +44,11 @@ fi
 if [ $# = 1 ]; then
     fetch frameworks handler "$here"
     fetch stock handler "$here/process/stock"
-    fetch native process "$here/native"
+    (
+        # As in its euston.toml.
+        export EUSTON_PACKAGES='{"compile": ["frozenlist", "tiktoken", "ujson"]}'
+        fetch native process "$here/native"
+    )
     # pytest runs the template's unit test.
     "$root/tests/fetch-pypi.sh" "$dir/venv" --compile-bytecode --requirement "$here/process/stock/requirements.txt" pytest
     "$root/tests/fetch-pypi.sh" "$dir/native-venv" --compile-bytecode --requirement "$here/native/requirements.txt"

@@ -36,6 +36,7 @@ use crate::python::resolver;
 use crate::tree::Tree;
 
 const IGNORE_FILE: &str = "\nignore-file = true\n";
+const INSTALL: &str = "\n[packages]\ninstall = \"project\"\n";
 
 /// What [`run`] found and did.
 #[derive(Debug, Default, Serialize)]
@@ -75,13 +76,18 @@ pub fn run(directory: &Path) -> anyhow::Result<Outcome> {
     let tree = Tree::read(directory)?;
     let Plan {
         kinds,
-        text,
+        mut text,
         mut warnings,
         copied,
     } = Plan::new(&tree, &name)?;
     install_adapter(directory, &text)?;
     if File::parse(&text)?.adapter == Some(Adapter::Python) {
-        warnings.extend(resolver::warnings(directory, needs_handler_mode(&tree)));
+        let report = resolver::check(directory, needs_handler_mode(&tree));
+        warnings.extend(report.warnings);
+        if !report.compile.is_empty() {
+            let lines = format!("{INSTALL}compile = {}\n", serde_json::json!(report.compile));
+            text = text.replacen(INSTALL, &lines, 1);
+        }
     }
     fs::File::create_new(&path)
         .and_then(|mut file| file.write_all(text.as_bytes()))

@@ -27,13 +27,20 @@ const NEEDS_HANDLER: Limit = (
 );
 const UNCHECKED: &str = "the packages were not checked";
 
+#[derive(Debug, Default)]
+pub(crate) struct Report {
+    pub warnings: Vec<String>,
+    /// The native packages that `compile` under `[packages]` must name.
+    pub compile: Vec<String>,
+}
+
 /// The project must have its adapter, which limits the time that this takes.
-pub(crate) fn warnings(project: &Path, is_handler: bool) -> Vec<String> {
+pub(crate) fn check(project: &Path, is_handler: bool) -> Report {
     if !["requirements.txt", "pyproject.toml", "setup.py"]
         .iter()
         .any(|name| project.join(name).is_file())
     {
-        return Vec::new();
+        return Report::default();
     }
     let mut command = Command::new("python3");
     command
@@ -49,17 +56,15 @@ pub(crate) fn warnings(project: &Path, is_handler: bool) -> Vec<String> {
                 [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
             interpret(&names, &messages, output.status.success(), is_handler)
         }
-        Err(error) => vec![format!("{UNCHECKED}: cannot run python3: {error}")],
+        Err(error) => Report {
+            warnings: vec![format!("{UNCHECKED}: cannot run python3: {error}")],
+            compile: Vec::new(),
+        },
     }
 }
 
 /// A message continues on indented lines. Other lines report progress.
-pub(super) fn interpret(
-    names: &str,
-    messages: &str,
-    succeeded: bool,
-    is_handler: bool,
-) -> Vec<String> {
+pub(super) fn interpret(names: &str, messages: &str, succeeded: bool, is_handler: bool) -> Report {
     let (mut warnings, mut is_explained) = (Vec::new(), succeeded);
     let mut lines = messages.lines().peekable();
     while let Some(line) = lines.next() {
@@ -75,10 +80,14 @@ pub(super) fn interpret(
             messages.lines().last().unwrap_or("python3 failed")
         ));
     }
+    let compile = names
+        .lines()
+        .filter_map(|line| line.strip_prefix("compile "));
+    let compile = Vec::from_iter(compile.map(str::to_owned));
     let names = Vec::from_iter(names.lines().map(str::to_owned));
     warnings.extend(package_warnings(PACKAGES, &names));
     if !is_handler {
         warnings.extend(package_warnings(&[NEEDS_HANDLER], &names));
     }
-    warnings
+    Report { warnings, compile }
 }

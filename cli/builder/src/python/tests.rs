@@ -62,11 +62,13 @@ fn the_entry_is_the_one_that_the_server_gets() {
 #[test]
 fn the_messages_of_the_resolver_become_warnings() {
     let messages = "Resolving\nwarning: raised\nerror: native: lxml\n  Replace it\n";
-    let warnings = resolver::interpret("flask\nspin-sdk\n", messages, false, false);
+    let names = "flask\nspin-sdk\nujson\ncompile ujson\n";
+    let resolver::Report { warnings, compile } = resolver::interpret(names, messages, false, false);
+    assert_eq!(compile, ["ujson"]);
     assert_eq!(warnings[..2], ["raised", "native: lxml\n  Replace it"]);
     assert!(matches!(&warnings[2..], [last] if last.starts_with("spin-sdk: ")));
     assert_eq!(
-        resolver::interpret("", "Traceback\n  File\nKeyError", false, false),
+        resolver::interpret("", "Traceback\n  File\nKeyError", false, false).warnings,
         ["the packages were not checked: KeyError"]
     );
 }

@@ -164,6 +164,7 @@ pub(crate) mod tests {
             "programs",
             "omit",
             "overrides",
+            "compile",
             "scripts",
             "mode",
         ];

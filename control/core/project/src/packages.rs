@@ -14,6 +14,8 @@ pub struct Packages {
     pub omit: Vec<String>,
     /// Python requirements that replace all others of the same package.
     pub overrides: Vec<String>,
+    /// Native Python packages whose own build may run.
+    pub compile: Vec<String>,
     /// Node.js dependencies whose install scripts run.
     pub scripts: Vec<String>,
 }
@@ -28,6 +30,7 @@ impl Packages {
             installs_project: installs_project.unwrap_or_default(),
             omit: keys.list("packages.omit", name)?,
             overrides: keys.list("packages.override", requirement)?,
+            compile: keys.list("packages.compile", name)?,
             scripts: keys.list("packages.scripts", name)?,
         })
     }
@@ -46,6 +49,7 @@ impl Packages {
                 "requires the adapter python or typescript",
             ),
             ("packages.omit", is_python, "requires the adapter python"),
+            ("packages.compile", is_python, "requires the adapter python"),
             (
                 "packages.override",
                 is_python,
@@ -96,6 +100,8 @@ mod tests {
             ("python", "omit = ['a==1']", "without a version"),
             ("python", "override = ['-r a']", "a requirement"),
             ("python", "override = ['a>=1']", "overrides: [\"a>=1\"]"),
+            ("python", "compile = ['a']", "compile: [\"a\"]"),
+            ("typescript", "compile = ['a']", "the adapter python"),
             ("python", "scripts = ['a']", "the adapter typescript"),
             ("typescript", "scripts = ['@a/b']", "install = \"project\""),
             ("typescript", "omit = ['a']", "the adapter python"),

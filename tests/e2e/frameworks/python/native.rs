@@ -33,7 +33,15 @@ mod nightly {
             project.stdout(&cluster, &[&["app", "run", "--", "python"], words].concat())
         };
 
-        for group in ["kdf", "password", "cryptography", "image", "postgres"] {
+        for group in [
+            "kdf",
+            "password",
+            "cryptography",
+            "image",
+            "derived",
+            "xml",
+            "postgres",
+        ] {
             let count = if group == "postgres" { 5 } else { 2 };
             let words = |host| ["cases.py", group, host, &port, &plain][..count].to_vec();
             let mut native = project.command(&python);

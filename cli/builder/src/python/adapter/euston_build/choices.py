@@ -21,6 +21,8 @@ class Choices:
     # Normalised names.
     omit: list[str] = field(default_factory=list)
     override: list[str] = field(default_factory=list)
+    # Normalised names of the packages whose own build may run.
+    compile: list[str] = field(default_factory=list)
 
     @property
     def overridden(self) -> set[str]:
@@ -37,6 +39,9 @@ class Choices:
     def omit_line(self, names: Iterable[str]) -> str:
         return f"omit = {json.dumps(list(dict.fromkeys([*self.omit, *names])))}"
 
+    def compile_line(self, names: Iterable[str]) -> str:
+        return f"compile = {json.dumps(list(dict.fromkeys([*self.compile, *names])))}"
+
 
 def name_of(requirement: str) -> str:
     return canonicalize_name(Requirement(requirement).name)
@@ -46,20 +51,27 @@ def read() -> Choices:
     return parse(os.environ.get("EUSTON_PACKAGES") or "{}")
 
 
+def names(key: str, texts: list[str]) -> list[str]:
+    try:
+        return [canonicalize_name(name, validate=True) for name in texts]
+    except InvalidName as error:
+        raise BuildError(f"`{key}` under {TABLE} must list the names of Python packages: {error}") from None
+
+
 def parse(text: str) -> Choices:
     try:
         table = json.loads(text)
-        install, omit, override = table.get("install", "dependencies"), table.get("omit", []), table.get("override", [])
-        if install not in ("project", "dependencies") or not all(isinstance(part, list) for part in (omit, override)):
+        install = table.get("install", "dependencies")
+        omit, override, compiled = lists = [table.get(key, []) for key in ("omit", "override", "compile")]
+        if install not in ("project", "dependencies") or not all(isinstance(part, list) for part in lists):
             raise ValueError("unexpected value")
-        choices = Choices(install == "project", [canonicalize_name(name, validate=True) for name in omit], override)
-        both = choices.overridden.intersection(choices.omit)
-    except InvalidName as error:
-        raise BuildError(f"`omit` under {TABLE} must list the names of Python packages: {error}") from None
+        choices = Choices(install == "project", names("omit", omit), override, names("compile", compiled))
+        others = {"overrides": choices.overridden, "compiles": set(choices.compile)}
     except InvalidRequirement as error:
         raise BuildError("\n  ".join([f"`override` under {TABLE} has an invalid requirement:", *str(error).splitlines()])) from None
     except (ValueError, TypeError, AttributeError, RecursionError) as error:
         raise BuildError(f"cannot read EUSTON_PACKAGES: {error}") from None
-    if both:
-        raise BuildError(f"{TABLE} both omits and overrides {', '.join(sorted(both))}")
+    for verb, named in others.items():
+        if both := named.intersection(choices.omit):
+            raise BuildError(f"{TABLE} both omits and {verb} {', '.join(sorted(both))}")
     return choices

@@ -9,9 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from . import choices
 from .native import origin, wheels
 from .requirements import Package, build_constraints, location
-from .system import BuildError, PackageError, cache, failure, remove
+from .system import BuildError, NativeCodeError, PackageError, cache, failure, remove
 from .toolchain import COMPONENTIZE_PY, PYTHON, Toolchain
 
 # Packages that fall back to Python code when their extension is missing.
@@ -73,11 +74,16 @@ def fetch_pure(toolchain: Toolchain, targets: list[tuple[Package, Path]], state:
     with ThreadPoolExecutor(DOWNLOADS_AT_ONCE) as pool:
         list(pool.map(lambda pair: fetch(toolchain, pair[0], pair[1], state), targets))
     if native := [package for package, target in targets if not reduce(package, target)]:
-        raise PackageError(
-            f"native code that is not built for WebAssembly cannot run: {', '.join(f'{one.name} {one.version}' for one in native)}\n"
-            f"  Put a wheel with the tag {wheels.TAG} into wheels/, or replace each package (or the one that requires it).",
-            [package.name for package in native],
-        )
+        raise refusal(native, {package.name: origin.obstacle(toolchain, package, state) for package in native})
+
+
+def refusal(native: list[Package], obstacles: dict[str, str]) -> NativeCodeError:
+    lines = [f"native code that is not built for WebAssembly cannot run: {', '.join(f'{one.name} {one.version}' for one in native)}"]
+    if compilable := [name for name, reason in obstacles.items() if not reason]:
+        lines.append(f"To compile {', '.join(compilable)}, which runs that code on this machine, write under {choices.TABLE}: {choices.read().compile_line(compilable)}")
+    if reasons := [f"{name} cannot be compiled: {reason}." for name, reason in obstacles.items() if reason]:
+        lines += [*reasons, f"Put a wheel with the tag {wheels.TAG} into wheels/, or replace each package (or the one that requires it)."]
+    return NativeCodeError("\n  ".join(lines), obstacles)
 
 
 def fetch(toolchain: Toolchain, package: Package, target: Path, state: Path) -> None:

@@ -150,8 +150,8 @@ def write_text(path: Path, text: str) -> None:
     path.write_text(text, encoding="utf-8")
 
 
-def build_constraints() -> list[str | Path]:
-    return list_option("--build-constraints", choices.read().build_constraints)
+def build_constraints(option: str = "--build-constraints") -> list[str | Path]:
+    return list_option(option, choices.read().build_constraints)
 
 
 def compile_command(toolchain: Toolchain, request: Request) -> tuple[list[str | Path], list[object]]:

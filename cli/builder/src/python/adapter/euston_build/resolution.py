@@ -23,9 +23,14 @@ from .toolchain import PYTHON, Toolchain
 
 # Native packages, and the packages that work without them.
 ACCELERATORS = {
-    "hiredis": {"redis"},
+    "aiodns": {"aiohttp"},
     "brotli": {"aiohttp", "httpx", "urllib3", "whitenoise"},
+    "hiredis": {"redis"},
+    "libvalkey": {"valkey"},
+    "zstandard": {"httpx", "urllib3"},
 }
+# Applications list these for their clients, and do not import them.
+PARSERS = {"hiredis", "libvalkey"}
 # An override of these is meant for the builds of source packages, whose requirements uv does not report.
 BUILD_TOOLS = set("cython flit-core hatch-vcs hatchling pbr pdm-backend poetry-core setuptools setuptools-scm uv-build wheel".split())
 CHANGES_SHOWN_MAX = 5
@@ -69,10 +74,13 @@ def resolve(toolchain: Toolchain, state: Path) -> Resolution:
     else:
         found = survey.run(toolchain, state, request, packages)
     chains = found.chains(request.excludes)
-    dropped = [name for name in ACCELERATORS if name in packages and is_optional(packages[name], found, state)]
-    result = supported(toolchain, state, {name: package for name, package in packages.items() if name not in dropped})
+    dropped = [name for name in ACCELERATORS if name in packages and name not in chosen.compile and is_optional(packages[name], found, state)]
+    unused = {*dropped, *(chains.keys() - found.chains([*request.excludes, *dropped]).keys())}
+    result = supported(toolchain, state, {name: package for name, package in packages.items() if name not in unused})
     report_left_out([name for name in chains if (name in LEFT_OUT or name in dropped) and name not in chosen.omit], chains, chosen)
     report_unmatched({*found.parents, *found.others, *(package.name for package in result)}, project, chosen)
+    if absent := sorted(set(chosen.compile) - {package.name for package in result}):
+        warn(f"`compile` under {TABLE} names {', '.join(absent)}, which the image does not get")
     return Resolution(result, chains)
 
 
@@ -93,10 +101,13 @@ def choose(toolchain: Toolchain, state: Path, project: Manifest, chosen: Choices
 
 
 def is_optional(package: Package, found: Graph, state: Path) -> bool:
-    """Whether an accelerator has no build for WASI, and each package that requires it works without it."""
+    """Whether an accelerator has no WASI wheel, and all that requires it works without it."""
     users = ACCELERATORS[package.name]
     parents = found.parents.get(package.name, set())
-    return bool(users & parents) and parents & found.parents.keys() <= users and not origin.find(package, state)
+    if package.name in PARSERS:
+        # The project's own requirement then stands for one of the clients that it has.
+        parents = (parents | users) & found.parents.keys()
+    return bool(parents) and parents <= users and not origin.wasi_wheel(package, state)
 
 
 def report_left_out(names: list[str], chains: dict[str, list[str]], chosen: Choices) -> None:

@@ -27,6 +27,14 @@ class PackageError(BuildError):
         self.names = names
 
 
+class NativeCodeError(PackageError):
+    """Packages have native code and no build for WASI. `obstacles` says why each cannot be compiled, or has an empty text."""
+
+    def __init__(self, message: str, obstacles: Mapping[str, str]) -> None:
+        super().__init__(message, list(obstacles))
+        self.obstacles = obstacles
+
+
 def say(message: str) -> None:
     print(message, file=sys.stderr, flush=True)
 

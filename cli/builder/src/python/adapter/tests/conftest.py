@@ -4,6 +4,7 @@ import base64
 import hashlib
 import io
 import os
+import tarfile
 import threading
 import zipfile
 from collections.abc import Iterator
@@ -11,6 +12,14 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
+
+
+def source_package(name: str, version: str, pyproject: str) -> bytes:
+    content, member = io.BytesIO(), tarfile.TarInfo(f"{name}-{version}/pyproject.toml")
+    member.size = len(pyproject.encode())
+    with tarfile.open(fileobj=content, mode="w:gz") as archive:
+        archive.addfile(member, io.BytesIO(pyproject.encode()))
+    return content.getvalue()
 
 
 class Index(ThreadingHTTPServer):
@@ -22,8 +31,8 @@ class Index(ThreadingHTTPServer):
         self.url = f"http://user:p%40ss@127.0.0.1:{self.server_port}/simple"
         self.files: dict[str, bytes] = {}
 
-    def add(self, name: str, code: str = "", metadata: str = "", version: str = "1", native: bool = False) -> str:
-        """Publishes a wheel, and returns its line for a lock file."""
+    def add(self, name: str, code: str = "", metadata: str = "", version: str = "1", native: bool = False, pyproject: str | None = None) -> str:
+        """Publishes a wheel, and with `pyproject` a source package. Returns the wheel's line for a lock file."""
         tag = "cp39-abi3-manylinux_2_17_x86_64" if native else "py3-none-any"
         content, path, info = io.BytesIO(), f"/{name}-{version}-{tag}.whl", f"{name}-{version}.dist-info"
         with zipfile.ZipFile(content, "w") as wheel:
@@ -35,6 +44,10 @@ class Index(ThreadingHTTPServer):
             wheel.writestr(f"{info}/RECORD", "")
         digest = hashlib.sha256(content.getvalue()).hexdigest()
         links = [link for link in self.files.get(f"/simple/{name}/", b"").splitlines() if path.encode() not in link]
+        if pyproject is not None:
+            file = f"{name}-{version}.tar.gz"
+            self.files[f"/{file}"] = source = source_package(name, version, pyproject)
+            links.append(f'<a href="/{file}#sha256={hashlib.sha256(source).hexdigest()}">{file}</a>'.encode())
         self.files |= {path: content.getvalue(), f"/simple/{name}/": b"\n".join([*links, f'<a href="{path}#sha256={digest}">{path[1:]}</a>'.encode()])}
         return f"{name}=={version} --hash=sha256:{digest}\n"
 

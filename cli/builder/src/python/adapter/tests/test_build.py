@@ -110,6 +110,6 @@ def test_a_package_works_if_its_native_code_is_optional(tmp_path, name, files, w
 
 def test_native_packages_fail_the_build_by_name(tmp_path, monkeypatch):
     monkeypatch.setattr(packages, "fetch", lambda _toolchain, _package, target, _state: write(target, {"p/_core.so": ""}))
-    targets = [(requirements.Package(name, "2.0", {}), tmp_path / name) for name in ("numpy", "markupsafe", "lxml")]
-    with pytest.raises(BuildError, match=r"cannot run: numpy 2\.0, lxml 2\.0\n"):
+    targets = [(requirements.Package(name, "2.0", {}), tmp_path / name) for name in ("scipy", "markupsafe", "pyzmq")]
+    with pytest.raises(BuildError, match=r"cannot run: scipy 2\.0, pyzmq 2\.0\n"):
         packages.fetch_all(None, targets, tmp_path)

@@ -138,6 +138,8 @@ def test_a_package_can_be_omitted_or_overridden(project: Project, kind: str, ins
         ({"override": ["a=>1"]}, "invalid requirement"),
         ({"omit": ["a/b"]}, "names of Python packages"),
         ({"omit": ["A_b"], "override": ["a-b<2"]}, "both omits and overrides a-b"),
+        ({"compile": ["a/b"]}, "`compile` under .* names of Python packages"),
+        ({"omit": ["a"], "compile": ["A"]}, "both omits and compiles a"),
     ],
 )
 def test_contradictory_or_invalid_choices_are_refused(project: Project, choices: dict[str, list[str]], message: str) -> None:

@@ -5,14 +5,16 @@ from __future__ import annotations
 import hashlib
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 from urllib.parse import unquote, urlsplit
 
+from .. import choices
 from ..component import standard_library
 from ..download import download
 from ..requirements import Package, location
 from ..system import BuildError, cache, cached, temporary_directory
 from ..toolchain import Toolchain
-from . import recipes, sources, steps, wheels
+from . import derived, recipes, sources, steps, wheels
 
 
 @dataclass(frozen=True)
@@ -39,6 +41,13 @@ def file_name(url: str) -> str:
     return unquote(urlsplit(url).path.rpartition("/")[2])
 
 
+def wasi_wheel(package: Package, state: Path) -> dict[str, Any] | None:
+    """Describes the file as a lock does."""
+    own = [{"url": path.resolve().as_uri()} for path in wheels.supplied()]
+    files = filter(None, [package.entry.get("archive"), *own, *package.entry.get("wheels", [])])
+    return next((file for file in files if wheels.fits(file_name(location(file, state)), package.name, package.version)), None)
+
+
 def find(package: Package, state: Path) -> Origin | None:
     def describe(file: dict[str, str], hashes: dict[str, str], recipe: recipes.Recipe | None) -> Origin:
         url = location(file, state)
@@ -46,16 +55,27 @@ def find(package: Package, state: Path) -> Origin | None:
         sha256 = hashlib.sha256(Path(unquote(urlsplit(url).path)).read_bytes()).hexdigest() if is_local else hashes.get("sha256", "")
         return Origin(package, url, sha256, recipe)
 
-    own = [{"url": path.resolve().as_uri()} for path in wheels.supplied()]
-    for file in filter(None, [package.entry.get("archive"), *own, *package.entry.get("wheels", [])]):
-        if wheels.fits(file_name(location(file, state)), package.name, package.version):
-            return describe(file, file.get("hashes", {}), None)
+    if file := wasi_wheel(package, state):
+        return describe(file, file.get("hashes", {}), None)
     recipe = recipes.find(package.name, package.version)
+    if not recipe and package.name in (*recipes.trusted(), *choices.read().compile):
+        recipe = recipes.DERIVED
     if not recipe:
         return None
     if not (sdist := package.entry.get("sdist")):
         raise BuildError(f"the package index has no source package of {package.name} {package.version}")
     return describe(sdist, sdist.get("hashes", {}), recipe)
+
+
+def obstacle(toolchain: Toolchain, package: Package, state: Path) -> str:
+    """Why naming the package in euston.toml would not help. None of its code runs."""
+    if not (sdist := package.entry.get("sdist")):
+        return "the package index has no source package of it"
+    try:
+        archive = download(location(sdist, state), sdist.get("hashes", {}).get("sha256"), toolchain.mirror.settings)
+        return derived.obstacle(package.name, sources.pyproject(archive))
+    except BuildError as error:
+        return str(error)
 
 
 def wheel(toolchain: Toolchain, origin: Origin) -> tuple[str, bytes]:
@@ -64,12 +84,18 @@ def wheel(toolchain: Toolchain, origin: Origin) -> tuple[str, bytes]:
     if recipe is None:
         return file_name(origin.url), download(origin.url, origin.sha256, toolchain.mirror.settings)
 
+    def headers() -> Path:
+        return sources.python_headers(standard_library(toolchain))
+
     def fill(target: Path) -> None:
         if missing := steps.missing_tools(recipe):
             raise BuildError(f"it needs {missing}")
         with temporary_directory() as work:
             source, root = sources.unpack(download(origin.url, origin.sha256, toolchain.mirror.settings), Path(work)), Path(work, "root")
-            steps.carry_out(recipe, package.version, source, root, lambda: sources.python_headers(standard_library(toolchain)))
+            if recipe.own_build:
+                derived.build(toolchain, package, recipe, source, root, headers)
+            else:
+                steps.carry_out(recipe, package.version, source, root, headers)
             metadata = {f"licenses/{path.name}": path for path in sorted(source.glob("LICENSE*")) if path.is_file()}
             metadata |= {f"licenses/{name}/{path.name}": path for name in recipe.libraries for path in sorted(steps.library(name).glob("licenses/*"))}
             wheels.write(package.name, package.version, root, {"METADATA": source / "PKG-INFO", **metadata}, target)

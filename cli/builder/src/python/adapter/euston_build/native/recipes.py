@@ -38,6 +38,7 @@ class Unit:
     # The crate's Cargo.toml, and the version of Python whose stable ABI it uses, if any.
     manifest: str = ""
     abi3: str = ""
+    features: list[str] = field(default_factory=list)
 
 
 @dataclass(frozen=True)
@@ -54,17 +55,26 @@ class Recipe:
     # A package: its names in the index, and the versions that the recipe builds.
     packages: list[str] = field(default_factory=list)
     versions: str = ""
+    # Whether the package's own build runs after the edits, in place of commands and units, and the settings for its backend (PEP 517).
+    own_build: bool = False
+    settings: dict[str, list[str]] = field(default_factory=dict)
     # Whether its tables of methods and properties cast functions. `-Wcast-function-type-mismatch` shows that.
     casts_functions: bool = False
     # If the modules pass a library's objects to each other, only the first has the libraries. It exports the symbols that match this.
     shared_symbols: str = ""
-    # A library: the crate (NAME@VERSION) that has its source.
+    # A library: the crate (NAME@VERSION) that has its source, or the file in Debian's pool/main and its SHA-1.
     crate: str = ""
+    debian: str = ""
+    sha1: str = ""
     sha256: str = ""
 
     @property
     def has_crate(self) -> bool:
         return any(unit.manifest for unit in self.units)
+
+
+# For a package without a recipe.
+DERIVED = Recipe("derived", own_build=True)
 
 
 def read(name: str) -> dict[str, Any]:
@@ -84,6 +94,17 @@ def for_packages() -> list[Recipe]:
 def find(package: str, version: str) -> Recipe | None:
     named = (recipe for recipe in for_packages() if package in recipe.packages)
     return next((recipe for recipe in named if version and SpecifierSet(recipe.versions).contains(version, prereleases=True)), None)
+
+
+@cache
+def trusted() -> list[str]:
+    names: list[str] = read("derived")["trusted"]
+    return names
+
+
+def refused() -> dict[str, str]:
+    reasons: dict[str, str] = read("derived")["refused"]
+    return reasons
 
 
 def identify(recipe: Recipe) -> str:

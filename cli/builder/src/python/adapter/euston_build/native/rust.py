@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import platform
+import re
 import shutil
 from pathlib import Path
 
-from ..system import attempt, cache, cached, run, say, temporary_directory
+from ..system import attempt, cached, run, say, temporary_directory
 from ..toolchain import PYTHON
 from . import conda, tools
+from .recipes import Unit
 from .tools import TARGET
 
 PYO3_CONFIG = """\
@@ -39,6 +41,8 @@ PROFILE = {
     "CARGO_PROFILE_RELEASE_LTO": "off",
     "CARGO_PROFILE_RELEASE_CODEGEN_UNITS": "16",
 }
+LOCKED_LIBC = re.compile(r'name = "libc"\nversion = "0\.2\.(\d+)"\n(source = .*\n)checksum = "\w+"')
+LIBC_PATCH, LIBC_SHA256 = 189, "3eaf3ede3fee6db1a4c2ee091bf8a8b4dccdc6d17f656fb07896ee72867612f2"
 
 
 def linker() -> list[str | Path]:
@@ -77,7 +81,7 @@ def environment(output: Path) -> dict[str, str]:
     if conda.locked("rust"):
         env[f"CARGO_TARGET_{platform.machine().upper()}_UNKNOWN_LINUX_GNU_LINKER"] = script(output / "host-cc", HOST_LINKER)
         env |= {"ZIG": str(tools.directory() / "ziglang" / "zig"), "ZIG_TARGET": f"{platform.machine()}-linux-gnu.2.17"}
-        env |= dict.fromkeys(["ZIG_GLOBAL_CACHE_DIR", "ZIG_LOCAL_CACHE_DIR"], str(cache() / "zig"))
+        env |= tools.zig_caches()
     return env
 
 
@@ -100,8 +104,17 @@ def sysroot() -> Path:
     return cached(f"libraries/{conda.prefix('rust').name}", fill)
 
 
-def compile_crate(source: Path, manifest: Path, abi3: str, env: dict[str, str], output: Path) -> list[Path]:
+def raise_libc(lock: str) -> str:
+    """From 0.30, PyO3 needs a newer libc crate for WASI than it requires. That crate has no dependencies."""
+    libc, pyo3 = LOCKED_LIBC.search(lock), re.findall(r'name = "pyo3-ffi"\nversion = "0\.(\d+)', lock)
+    if not libc or int(libc[1]) >= LIBC_PATCH or all(int(minor) < 30 for minor in pyo3):
+        return lock
+    return lock.replace(libc[0], f'name = "libc"\nversion = "0.2.{LIBC_PATCH}"\n{libc[2]}checksum = "{LIBC_SHA256}"')
+
+
+def compile_crate(source: Path, unit: Unit, env: dict[str, str], output: Path) -> list[Path]:
     """Returns the static library, which is in `output`."""
+    manifest, abi3 = source / unit.manifest, unit.abi3
     # Without a workspace, Cargo would look for one above the cache.
     if not any(path.is_file() and "[workspace" in path.read_text(encoding="utf-8") for path in (manifest, source / "Cargo.toml")):
         with manifest.open("a") as file:
@@ -109,11 +122,16 @@ def compile_crate(source: Path, manifest: Path, abi3: str, env: dict[str, str], 
     output.mkdir(exist_ok=True)
     (output / "pyo3.cfg").write_text(PYO3_CONFIG.format(version=abi3 or PYTHON, abi3=str(bool(abi3)).lower()))
     own = environment(output) | {"PYO3_CONFIG_FILE": str(output / "pyo3.cfg"), "PYO3_BUILD_EXTENSION_MODULE": "1"}
+    own["CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS"] = "fallback"
     advice = "`rustup update` may help"
     if conda.locked("rust"):
         own["CARGO_ENCODED_RUSTFLAGS"] = f"--sysroot={sysroot()}"
         advice = "if the package needs a newer Rust, install it and set EUSTON_HOST_TOOLS=1"
+    options = ["--release", "--lib", "--target", TARGET, "--crate-type", "staticlib", *(f"--features={name}" for name in unit.features)]
     # The package's Cargo.lock has the hash of each crate.
-    options = ["--locked", "--release", "--lib", "--target", TARGET, "--crate-type", "staticlib"]
+    if locks := [path for parent in manifest.parents if parent.is_relative_to(source) and (path := parent / "Cargo.lock").is_file()]:
+        options.append("--locked")
+    for lock in locks:
+        lock.write_text(raise_libc(lock.read_text(encoding="utf-8")), encoding="utf-8")
     cargo(f"Cargo failed ({advice})", ["rustc", "--manifest-path", manifest, *options], PROFILE | own | env)
     return list(output.glob(f"{TARGET}/release/*.a"))

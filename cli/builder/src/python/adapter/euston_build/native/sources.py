@@ -9,11 +9,21 @@ import os
 import re
 import shutil
 import tarfile
+import zlib
 from pathlib import Path
+from typing import Any
 
-from ..system import BuildError, cached, say, temporary_directory
+import tomli
+
+from .. import mirror
+from ..download import download, verified
+from ..system import BuildError, attempt, cached, say, temporary_directory
 from ..toolchain import COMPONENTIZE_PY, PYTHON
 from . import conda, rust
+
+APT_HELPER = Path("/usr/lib/apt/apt-helper")
+# Mirrors delete a file when Debian replaces its version. This archive keeps each one, under its SHA-1.
+DEBIAN_SNAPSHOTS = "https://snapshot.debian.org/file"
 
 
 def unpack(archive: bytes, work: Path) -> Path:
@@ -25,6 +35,17 @@ def unpack(archive: bytes, work: Path) -> Path:
     except (tarfile.TarError, EOFError) as error:
         raise BuildError(f"cannot unpack the source package: {error}") from None
     return next((work / "source").iterdir())
+
+
+def pyproject(archive: bytes) -> dict[str, Any]:
+    """The content of a source package's pyproject.toml, if it has one."""
+    try:
+        with tarfile.open(fileobj=io.BytesIO(archive)) as files:
+            member = next((one for one in files if one.isfile() and one.name.partition("/")[2] == "pyproject.toml"), None)
+            file = files.extractfile(member) if member else None
+            return tomli.loads(file.read().decode()) if file else {}
+    except (tarfile.TarError, EOFError, OSError, ValueError, zlib.error) as error:
+        raise BuildError(f"cannot read the source package: {error}") from None
 
 
 def crate(name_and_version: str, sha256: str) -> bytes:
@@ -42,6 +63,16 @@ def crate(name_and_version: str, sha256: str) -> bytes:
         if hashlib.sha256(content := path.read_bytes()).hexdigest() == sha256:
             return content
     raise BuildError(f"{home / pattern} is missing, or does not have the SHA-256 of its recipe")
+
+
+def debian(file: str, sha1: str, sha256: str) -> bytes:
+    """`file` is below pool/main. apt tries its own mirrors first, with its proxy and passwords."""
+    mirrors = attempt(["apt-get", "indextargets", "--no-release-info", "--format", "$(REPO_URI)"]).stdout.split() if APT_HELPER.is_file() else []
+    for url in dict.fromkeys(mirrors):
+        with temporary_directory() as work:
+            if attempt([APT_HELPER, "download-file", f"{url}pool/main/{file}", Path(work, "file"), f"SHA256:{sha256}"]).returncode == 0:
+                return verified(Path(work, "file").read_bytes(), sha256, file, "its recipe")
+    return download(f"{DEBIAN_SNAPSHOTS}/{sha1}", sha256, mirror.find().settings, "its recipe")
 
 
 def python_headers(library: Path) -> Path:

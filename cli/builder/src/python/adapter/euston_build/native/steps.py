@@ -13,16 +13,13 @@ from .progress import Progress
 from .recipes import Recipe
 from .wheels import SUFFIX
 
-# A shared library that imports CPython and libc, which componentize-py links to it.
-LINK = "--shared --experimental-pic --unresolved-symbols=import-dynamic --strip-debug -Bsymbolic --no-export-dynamic".split()
-
 
 def missing_tools(recipe: Recipe) -> str:
     """What the user must install for a package's recipe. Empty if that is nothing."""
     libraries = [recipes.load("libraries", name) for name in recipe.libraries]
     programs = {command[0] for one in (recipe, *libraries) for command in one.commands if "{" not in command[0]}
     missing = [program for program in sorted(programs) if not (conda.locked(program) or shutil.which(program))]
-    if not conda.locked("rust") and ((not rust.linker()) if recipe.has_crate else (libraries and not shutil.which("cargo"))):
+    if not conda.locked("rust") and ((not rust.linker()) if recipe.has_crate else (any(one.crate for one in libraries) and not shutil.which("cargo"))):
         missing.append(f"Rust (see https://rustup.rs, and run `rustup target add {tools.TARGET}`)")
     return ", ".join(missing)
 
@@ -33,7 +30,8 @@ def library(name: str) -> Path:
 
     def fill(target: Path) -> None:
         with temporary_directory() as work:
-            carry_out(recipe, "", sources.unpack(sources.crate(recipe.crate, recipe.sha256), Path(work)), target, None)
+            archive = sources.crate(recipe.crate, recipe.sha256) if recipe.crate else sources.debian(recipe.debian, recipe.sha1, recipe.sha256)
+            carry_out(recipe, "", sources.unpack(archive, Path(work)), target, None)
 
     return cached(f"libraries/{name}-{recipes.identify(recipe)}", fill)
 
@@ -67,7 +65,7 @@ def carry_out(recipe: Recipe, version: str, source: Path, target: Path, headers:
             output = source.parent.with_name(f"unit-{index}")
             if unit.manifest:
                 progress.step = "running cargo"
-                objects[unit.module] += rust.compile_crate(source, source / unit.manifest, unit.abi3, env, output)
+                objects[unit.module] += rust.compile_crate(source, unit, env, output)
             else:
                 files = [path for path in matches(source, unit.sources) if not any(map(path.match, unit.exclude))]
                 flags = [*(flag.format_map(values) for flag in unit.flags), *includes]
@@ -90,7 +88,8 @@ def link(recipe: Recipe, objects: dict[str, list[Path]], archives: list[Path], t
         libraries += [f"--export-if-defined={name}" for name in sorted(used)]
     for module, files in objects.items():
         output = target / (module.replace(".", "/") + SUFFIX)
-        run(f"cannot link {module}", [*linker, *LINK, f"--export=PyInit_{module.rpartition('.')[2]}", *files, *libraries, "-o", output])
+        output.parent.mkdir(parents=True, exist_ok=True)
+        run(f"cannot link {module}", [*linker, *tools.LINK, f"--export=PyInit_{module.rpartition('.')[2]}", *files, *libraries, "-o", output])
         if recipe.shared_symbols:
             libraries = []
 

@@ -9,7 +9,7 @@ import sys
 import sysconfig
 from pathlib import Path
 
-from ..system import ADAPTER, cached, run, say, temporary_directory
+from ..system import ADAPTER, cache, cached, run, say, temporary_directory
 from ..toolchain import install_locked
 
 LOCK = ADAPTER / "locks" / "compilers.txt"
@@ -19,6 +19,14 @@ JOBS = os.cpu_count() or 1
 HEADERS = ["include", "libc/include/wasm-wasi-musl", "libc/include/generic-musl"]
 FLAGS = [f"--target={TARGET}", "-nostdinc", "-fPIC", "-O2", "-DNDEBUG", "-D__wasilibc_use_wasip2"]
 FLAGS += [f"-D_WASI_EMULATED_{name}" for name in ("SIGNAL", "PROCESS_CLOCKS", "MMAN", "GETPID")]
+# How wasi-sdk configured the libc++ that componentize-py links. Zig has its headers, but passes these settings as options.
+LIBCXX = """
+    ABI_VERSION=2 ABI_NAMESPACE=__2 HAS_THREADS=1 HAS_THREAD_API_PTHREAD=1 HAS_MONOTONIC_CLOCK=1 HAS_MUSL_LIBC=1 HAS_FILESYSTEM=1
+    HAS_RANDOM_DEVICE=1 HAS_LOCALIZATION=1 HAS_UNICODE=1 HAS_WIDE_CHARACTERS=1 PSTL_BACKEND_SERIAL
+    HARDENING_MODE=_LIBCPP_HARDENING_MODE_NONE ASSERTION_SEMANTIC_DEFAULT=_LIBCPP_ASSERTION_SEMANTIC_IGNORE
+""".split()
+# A shared library that imports CPython and libc, which componentize-py links to it.
+LINK = "--shared --experimental-pic --unresolved-symbols=import-dynamic --strip-debug -Bsymbolic --no-export-dynamic".split()
 
 
 def directory() -> Path:
@@ -34,6 +42,17 @@ def install(target: Path) -> None:
     for name, arguments in {"cc": f"clang {shlex.join(FLAGS)} {headers}", "ar": "ar", "ld": "wasm-ld"}.items():
         (target / name).write_text(f'#!/bin/sh\nzig=${{0%/*}}/ziglang\nexec "$zig/zig" {arguments} "$@"\n')
         (target / name).chmod(0o755)
+
+
+def zig_caches() -> dict[str, str]:
+    """The variables for a command of Zig that compiles a libc."""
+    return dict.fromkeys(["ZIG_GLOBAL_CACHE_DIR", "ZIG_LOCAL_CACHE_DIR"], str(cache() / "zig"))
+
+
+def cxx_flags() -> list[str]:
+    """What `cc` also needs for C++. It accepts `try`, but generates no code that catches."""
+    includes = [f"-I{directory()}/ziglang/lib/{name}/include" for name in ("libcxx", "libcxxabi")]
+    return [*includes, "-fignore-exceptions", *(f"-D_LIBCPP_{setting}" for setting in LIBCXX)]
 
 
 def builtins() -> Path:

@@ -70,9 +70,13 @@ def install(file: str, content: bytes, target: Path) -> None:
         path.rename(path.with_name(path.name.partition(".")[0] + SUFFIX))
 
 
+def metadata_directory(name: str, version: str) -> str:
+    return f"{name.replace('-', '_')}-{version}.dist-info"
+
+
 def write(name: str, version: str, root: Path, metadata: dict[str, Path], directory: Path) -> None:
     """Packs `root`. `metadata` has the files of .dist-info."""
-    stem = f"{name.replace('-', '_')}-{version}"
+    stem = metadata_directory(name, version).removesuffix(".dist-info")
     files = {path.relative_to(root).as_posix(): path.read_bytes() for path in sorted(root.rglob("*")) if path.is_file()}
     files |= {f"{stem}.dist-info/{file}": path.read_bytes() for file, path in metadata.items()}
     files[f"{stem}.dist-info/WHEEL"] = f"Wheel-Version: 1.0\nGenerator: euston\nRoot-Is-Purelib: false\nTag: {TAG}\n".encode()
