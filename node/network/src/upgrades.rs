@@ -114,9 +114,11 @@ impl UpgradePorts {
         !self.0.lock().is_empty()
     }
 
-    /// Whether a request asks for an upgrade that its connection can have.
+    /// Whether a request asks for an upgrade that its connection can have. Some Java clients offer one to TLS with every
+    /// ordinary request.
     pub fn is_asked(request: &Request<Body>) -> bool {
-        request.extensions().get::<Asked>().is_some()
+        let asked = request.extensions().get::<Asked>();
+        asked.is_some_and(|one| !one.protocol.as_bytes().starts_with(b"TLS/"))
     }
 
     /// Sends an upgrade request to the socket with the fewest connections, and waits `after` for its response.

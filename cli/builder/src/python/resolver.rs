@@ -47,6 +47,7 @@ pub(crate) fn check(project: &Path, is_handler: bool) -> Report {
         .args([super::BUILD_SCRIPT, "--check"])
         // As in the file that `euston init` writes.
         .env("EUSTON_PACKAGES", r#"{"install": "project"}"#)
+        .env("EUSTON_MODE", "process")
         .current_dir(project)
         .stdin(Stdio::null());
     command.envs(crate::cache::directory().map(|cache| ("EUSTON_CACHE", cache)));

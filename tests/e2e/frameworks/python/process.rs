@@ -58,4 +58,9 @@ mod nightly {
     fn stock_python_clients_work_against_real_servers() {
         super::check(&["libraries"]);
     }
+
+    #[test]
+    fn celery_huey_and_rq_run_their_tasks_and_stop_in_order() {
+        super::check(&["task_queues"]);
+    }
 }

@@ -4,9 +4,7 @@ import contextlib
 import gc
 import importlib
 import json
-import math
 import os
-import signal
 import sqlite3
 import sys
 import sysconfig
@@ -17,18 +15,7 @@ import zipfile
 from collections.abc import Iterator
 from typing import Any
 
-from euston_guest.process.reactor import REACTOR
-
 LIBRARY = "/tmp/library"
-WAIT_SECONDS = 4
-DEADLINE = [math.inf]
-
-
-def bounded_wait(timeout: float | None, poller: Any = None, wait: Any = REACTOR.wait) -> Any:
-    """Many tests wait for ever for a server in another thread. This fails them without a new process."""
-    if time.monotonic() > DEADLINE[0]:
-        raise AssertionError("timed out")
-    return wait(1 if timeout is None else min(timeout, 1), poller)
 
 
 def report(*fields: object) -> None:
@@ -38,11 +25,9 @@ def report(*fields: object) -> None:
 class Result(unittest.TestResult):
     def startTest(self, test: unittest.TestCase) -> None:
         self.flush()
-        DEADLINE[0] = time.monotonic() + WAIT_SECONDS
         report("started", NUMBERS.get(test.id(), 0), test.id())
 
     def stopTest(self, test: unittest.TestCase) -> None:
-        DEADLINE[0] = math.inf
         faults = [text for _, text in self.errors + self.failures] + ["unexpected success"] * len(self.unexpectedSuccesses)
         report("failed" if faults else "skipped" if self.skipped else "passed", test.id(), faults[0][-700:] if faults else "")
         self.errors, self.failures, self.skipped, self.unexpectedSuccesses = [], [], [], []
@@ -102,9 +87,6 @@ support.has_socket_support, support.use_resources, support.verbose = True, {}, 0
 support.is_wasi = name != "selectors"
 support.SHORT_TIMEOUT = support.LONG_TIMEOUT = support.LOOPBACK_TIMEOUT = 3
 vars(importlib.import_module("test.support.threading_helper"))["can_start_thread"] = True
-# With a handler, each wait passes through the reactor.
-signal.signal(signal.SIGTERM, lambda *_: os._exit(143))
-REACTOR.wait = bounded_wait
 # The tests of thread pools refer to this class, which needs several interpreters.
 vars(importlib.import_module("concurrent.futures"))["InterpreterPoolExecutor"] = None
 if variant:

@@ -12,11 +12,11 @@ from pathlib import Path
 from commands import administration, life, programs, system
 from concurrency import interleaving, workers
 from harness import SYSTEM, Project
-from libraries import libraries
+from libraries import libraries, task_queues
 from responses import asgi, wsgi
 from sqlite_volume import sqlite_volume
 
-CHECKS = {check.__name__: check for check in (wsgi, asgi, interleaving, workers, programs, administration, life, libraries, sqlite_volume, system)}
+CHECKS = {check.__name__: check for check in (wsgi, asgi, interleaving, workers, programs, administration, life, libraries, task_queues, sqlite_volume, system)}
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("euston", type=Path, help="the binary")

@@ -6,6 +6,7 @@ import pty
 import select
 import shutil
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness import HOST, PATIENCE, Project, assert_equal, get, output, started, until
@@ -29,6 +30,9 @@ PROGRAMS = [
     "import asyncio as a, threading as t\nasync def f(): l, e = a.get_running_loop(), a.Event(); t.Thread(target=l.call_soon_threadsafe, args=[e.set]).start(); print(await e.wait())\na.run(f())",
     "import threading as t, time; s = []\ndef f():\n with t.RLock(): s.append(1); time.sleep(1); s.append(2)\nw = [t.Thread(target=f) for _ in 'ab']; [x.start() for x in w]; [x.join() for x in w]; print(s)",
     "import datetime as d; print([d.datetime(2024, 1, 2, h).strftime('%l:%M%P ü %k %-l %^b %_d %%l 5% %Q %f') for h in (0, 3, 15)])",
+    "import threading as t; a, b = t.Event(), t.Event(); t.Thread(target=lambda: print(a.set(), b.wait())).start(); a.wait(); b.set()",
+    "import socket as s, threading as t, time; a, b = s.socketpair(); t.Thread(target=a.makefile('rwb').read, daemon=True).start(); time.sleep(0.1); print(1)",
+    "try: import cffi_missing\nexcept ImportError: import ctypes\nprint('imported')",
     "import mmap, termios\nfrom ctypes import Structure\nclass A(Structure): pass\nprint(isinstance(1, mmap.mmap))",
     "import tempfile; from django.core.files import locks; print(locks.lock(tempfile.TemporaryFile(), locks.LOCK_EX))",
     "import concurrent.futures as f, threading; l = threading.local(); p = f.ThreadPoolExecutor(1, '', setattr, (l, 'a', 1)); print(p.submit(lambda: l.a).result(), vars(l))",
@@ -57,9 +61,8 @@ OWN = [
     (["sh", "-c", "true"], 127, "sh: command not found"),
     (["gunicorn", "--certfile=a.pem", "web:app"], 2, "'certfile' is not supported"),
     (["gunicorn", "-w4", "web:app"], 1, "gets no requests"),
-    (["python", "-c", "import threading as t; a, b = t.Event(), t.Event(); t.Thread(target=lambda: (a.set(), b.wait())).start(); a.wait(); b.set()"], 0, "RuntimeError: the thread"),
     (["python", "-c", "import mmap as m\ntry: import mmap\nexcept ImportError: m.mmap(-1, 1)"], 1, "mmap.mmap is not available"),
-    (["python", "-c", "import queue; queue.Queue().get()"], 1, "waits for another thread"),
+    (["python", "-c", "import threading as t\nwhile 1: t.Thread(target=t.Event().wait, daemon=True).start()"], 1, "at most 1,024 threads"),
     (["python", "-c", "import ssl; ssl.create_default_context().verify_flags |= ssl.VERIFY_CRL_CHECK_LEAF"], 1, "does not support revocation"),
 ]
 
@@ -69,7 +72,9 @@ def programs(project: Project) -> None:
     for name, text in {"click": "MINE = 1", "secrets": "MINE = 2", "hiding": "import click, secrets; print(click.MINE, secrets.MINE)"}.items():
         (project.path / f"tools/{name}.py").write_text(text)
     lines = [["-c", program, "a b"] for program in PROGRAMS] + [["-um", "base64"], ["tools/hiding.py"], ["missing.py"], ["-m", "missing"], ["-"]]
-    with project.deployed("tools", "web.py:app", "env.TZ = 'Asia/Tokyo'"):
+    with project.deployed("tools", "web.py:app", "env.TZ = 'Asia/Tokyo'\nsandbox.threads = 20\nlimits.memory = '768Mi'") as port:
+        with ThreadPoolExecutor(20) as pool:
+            assert sorted(map(int, pool.map(get, [port] * 60, ["/meet"] * 60))) == sorted([*range(20)] * 3)
         stdin = "print(1)\nprint('ü')\n"
         native = [project.run(sys.executable, "-B", *line, stdin=stdin) for line in lines]
         pod = [project.execute("tools", "python", *line, stdin=stdin) for line in lines]
@@ -79,8 +84,9 @@ def programs(project: Project) -> None:
         expected = output(project.run("env", "TZ=Asia/Tokyo", sys.executable, "zones.py")).splitlines()
         assert_equal(expected, output(project.execute("tools", "python", "zones.py")).splitlines())
 
-        for done in (project.run(sys.executable, "-B", "unix_files.py"), project.execute("tools", "python", "unix_files.py")):
-            assert output(done) == "all passed\n", done.stdout
+        for script in ("unix_files.py", "thread_cases.py"):
+            for done in (project.run(sys.executable, "-B", script), project.execute("tools", "python", script)):
+                assert output(done) == "all passed\n", done.stdout
 
         with tls_servers(project.path.parent) as given:
             expected = output(project.run(sys.executable, "clients.py", "127.0.0.1", stdin=json.dumps(given))).splitlines()

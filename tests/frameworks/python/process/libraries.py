@@ -43,13 +43,18 @@ def listens(port: int) -> bool:
         return client.connect_ex(("127.0.0.1", port)) == 0
 
 
+def databases(directory: Path) -> tuple[Path, dict[str, Any]]:
+    """Where the servers are installed, and the options that start one."""
+    usr = TOOLS / "databases/usr"
+    paths = ":".join(map(str, [*usr.glob("lib/*-linux-gnu"), *usr.parent.glob("lib/*-linux-gnu")]))
+    return usr, {"cwd": directory, "env": {**os.environ, "LD_LIBRARY_PATH": paths, "S3_IGNORE_SUBDOMAIN_BUCKETNAME": "true"}}
+
+
 @contextlib.contextmanager
 def servers(directory: Path) -> Iterator[dict[str, Any]]:
     from aiosmtpd.controller import Controller
 
-    usr, ports = TOOLS / "databases/usr", {name: free_port() for name in ("redis", "mysql", "s3", "mail")}
-    paths = ":".join(map(str, [*usr.glob("lib/*-linux-gnu"), *usr.parent.glob("lib/*-linux-gnu")]))
-    options: dict[str, Any] = {"cwd": directory, "env": {**os.environ, "LD_LIBRARY_PATH": paths, "S3_IGNORE_SUBDOMAIN_BUCKETNAME": "true"}}
+    (usr, options), ports = databases(directory), {name: free_port() for name in ("redis", "mysql", "s3", "mail")}
     (directory / "mysql").mkdir()
     mysql = [usr / "sbin/mariadbd", "--no-defaults", f"--basedir={usr}", f"--datadir={directory}/mysql", f"--user={getpass.getuser()}", "--innodb-log-file-size=4M"]
     tables = next(usr.glob("share/*/m*_system_tables.sql")).read_text()
@@ -83,3 +88,25 @@ def libraries(other: Project) -> None:
         assert "thread" not in done.stderr, done.stderr
         for kind in ("mail", '"event', "last event", "log", "span"):
             assert all(f"{kind} of {platform}".encode() in b"".join(RECEIVED) for platform in (sys.platform, "wasi")), kind
+
+
+WORKERS = {
+    "solo": "celery -A tasks worker --pool solo --queues solo --hostname solo",
+    "threads": "celery -A tasks worker --pool threads --concurrency 3 --queues threads --hostname threads",
+    "huey": "huey_consumer tasks.consumer --workers 2",
+    "rq": "rq worker --worker-class rq.SimpleWorker",
+}
+
+
+def task_queues(other: Project) -> None:
+    project = Project(other.euston, shutil.copytree(Path(__file__).parent / "stock", other.path.with_name("queues")))
+    port, (usr, options) = free_port(), databases(project.path.parent)
+    workers = ", ".join(f"{{name = '{name}', command = '{command}'}}" for name, command in WORKERS.items())
+    variables = "".join(f"env.{name} = 'redis://{HOST}:{port}'\n" for name in ("BROKER", "RQ_REDIS_URL"))
+    with started([usr / "bin/redis-server", "--bind", "127.0.0.1", "--port", str(port)], **options):
+        until("Redis listens", lambda: listens(port))
+        with project.deployed("queues", "clients.py", f"worker = true\nlimits.memory = '512Mi'\nworkers = [{workers}]\n{variables}"):
+            lines = output(project.execute("queues", "python", "-c", "import tasks; tasks.send()")).splitlines()
+            assert lines == ["3", "[0, 1, 2]", "7", "11 False", "None True", str(["/v1/traces"] * 3)], lines
+            for name, last in {"solo": "Warm shutdown", "threads": "Warm shutdown", "huey": "Consumer exiting", "rq": "warm shut down"}.items():
+                assert last in (log := project.stop(f"queues-{name}")) and "Traceback" not in log.partition(last)[2], log

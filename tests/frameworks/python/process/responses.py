@@ -7,6 +7,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+from conversations import converse, going_away
 from harness import Project, assert_equal, connect, get, until
 
 # They belong to the server, have a time, or have the order of a set.
@@ -72,6 +73,9 @@ def use_flask(client: Client) -> list[object]:
         client.send("POST", "/nested", body)
     for path in ("/user", "/state", "/threads"):
         client.send("GET", path)
+    with ThreadPoolExecutor(5) as pool:
+        client.seen += pool.map(get, [client.port] * 10, ["/alone"] * 10)
+    client.seen += [converse(client.port, path) for path in ("/socket?name=%C3%BC", "/missing")]
     return client.send_common(notes=7)
 
 
@@ -81,7 +85,9 @@ def use_starlette(client: Client) -> list[object]:
     with connect(client.port) as connection:
         connection.request("POST", "/upload", MEBIBYTE * 20, {"content-length": str(1 << 26)})
     with ThreadPoolExecutor(20) as pool:
-        client.seen.append(sorted(pool.map(get, [client.port] * 20, ["/meet"] * 20)))
+        client.seen += [sorted(pool.map(get, [client.port] * 20, [path] * 20)) for path in ("/meet", "/meet_blocking")]
+    client.seen += [converse(client.port, path) for path in ("/socket?name=%C3%BC", "/channel", "/socket?name=refused", "/socket?name=denied", "/missing")]
+    client.seen.append(converse(client.port, "/socket", subprotocols=["b", "a"]))
     return client.send_common(notes=8)
 
 
@@ -92,7 +98,8 @@ def wsgi(project: Project) -> None:
             connection.request("GET", "/exit")
             assert connection.getresponse().status == 500
         assert json.loads(get(pod, "/state"))["visits"] == 4
-        log = project.stop("web")
+        with going_away(pod):
+            log = project.stop("web")
         assert "LookupError: in the middle" in log and log.endswith("atexit ran\n"), log
 
 
@@ -109,5 +116,7 @@ def asgi(project: Project) -> None:
             with connect(pod) as connection:
                 connection.request("GET", f"/django/static/{path}?name=a")
                 assert connection.getresponse().status == 404, path
-        log = project.stop("service")
+        with going_away(pod):
+            log = project.stop("service")
+        assert log.count("the WebSocket open ended with 1001") == 20, log
         assert "LookupError: in a view" in log and "the handler ran\n" in log and log.endswith("the lifespan ended\n"), log

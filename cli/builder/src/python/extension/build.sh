@@ -49,4 +49,4 @@ case $action in
 esac
 compile
 link_module _extension --export=cabi_import_realloc
-link_module _node
+link_module _node --export=cabi_import_realloc

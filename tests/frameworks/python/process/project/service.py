@@ -9,19 +9,22 @@ import random
 import signal
 import sqlite3
 import sys
+import threading
 import urllib.request
 from collections.abc import AsyncIterator
 from typing import Any
 
 import httpx
 import jobs
+from channels.generic.websocket import WebsocketConsumer
 from django.core.asgi import get_asgi_application
 from starlette.applications import Starlette
 from starlette.background import BackgroundTask
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response, StreamingResponse
-from starlette.routing import Mount, Route
+from starlette.routing import Mount, Route, WebSocketRoute
+from starlette.websockets import WebSocket
 
 if sys.platform == "wasi":
     from euston.db import connect
@@ -36,6 +39,7 @@ else:
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "shop.settings")
 NAME = contextvars.ContextVar("name", default="unset")
 NOTES: set[str] = set()
+BARRIER = threading.Barrier(20, timeout=100)
 SHARED = connect()
 SHARED.execute("CREATE TABLE IF NOT EXISTS entries (name TEXT)")
 
@@ -96,6 +100,36 @@ async def meet(request: Request) -> Response:
     return JSONResponse(await request.state.barrier.wait())
 
 
+def meet_blocking(_request: Request) -> Response:
+    return JSONResponse(BARRIER.wait())
+
+
+async def converse(socket: WebSocket) -> None:
+    name = socket.query_params.get("name")
+    if name == "refused":
+        return await socket.close()
+    if name == "denied":
+        return await socket.send_denial_response(Response("no entry", 401))
+    await socket.accept(next(iter(socket.scope["subprotocols"]), None))
+    await socket.send_json([name, socket.headers.get("x-note"), socket.headers.get("euston-peer"), socket.client and socket.client.host])
+    while (message := await socket.receive())["type"] == "websocket.receive":
+        if message.get("text") == "close":
+            return await socket.close(4001, "asked")
+        await socket.send({**message, "type": "websocket.send"})
+    print(f"the WebSocket {name} ended with {message['code']}")
+
+
+class Consumer(WebsocketConsumer):
+    """Its methods run in a thread."""
+
+    def connect(self) -> None:
+        self.accept()
+        self.send(self.scope["path"])
+
+    def receive(self, text_data: str | None = None, bytes_data: bytes | None = None) -> None:
+        self.close(4001, "asked") if text_data == "close" else self.send(text_data, bytes_data)
+
+
 async def trace(request: Request) -> Response:
     return Response(request.headers.get("traceparent", ""))
 
@@ -142,7 +176,8 @@ async def entries(_request: Request) -> Response:
     return JSONResponse(dict(connect().execute("SELECT name, count(*) FROM entries GROUP BY name")))
 
 
-VIEWS = (fired, background, fail, download, upload, meet, trace, interleave, call, entries)
+VIEWS = (fired, background, fail, download, upload, meet, meet_blocking, trace, interleave, call, entries)
 ROUTES = [Route(f"/{view.__name__}", view, methods=["GET", "POST"]) for view in VIEWS]
 ROUTES += [Route("/echo/{rest:path}", echo, methods=["GET", "POST", "PATCH"]), Mount("/django", get_asgi_application())]
+ROUTES += [WebSocketRoute("/socket", converse), WebSocketRoute("/channel", Consumer.as_asgi())]
 app = Starlette(routes=ROUTES, lifespan=lifespan)

@@ -14,6 +14,7 @@ from typing import Any
 import jobs
 import requests
 from flask import Flask, Response, request, session
+from flask_sock import Sock
 
 app = Flask(__name__)
 app.secret_key = os.urandom(24)
@@ -21,6 +22,7 @@ GREETING = os.environ["GREETING"]
 STARTED, CODES, VISITS, FIRED, LOCAL = time.monotonic(), random.Random(), [], [], threading.local()
 IDENTITY = str(CODES.getrandbits(64))
 threading.Timer(0.2, FIRED.append, ["at start"]).start()
+BARRIER, RUNNING = threading.Barrier(20, timeout=100), []
 atexit.register(print, "atexit ran")
 
 
@@ -104,3 +106,23 @@ def identity() -> str:
     if url := request.args.get("after"):
         requests.get(url, timeout=100)
     return f"{IDENTITY} {os.getpid()}"
+
+
+@app.get("/meet")
+def meet() -> str:
+    return str(BARRIER.wait())
+
+
+@app.get("/alone")
+def alone() -> str:
+    RUNNING.append(1)
+    time.sleep(0.02)
+    return str(len(RUNNING) * RUNNING.pop())
+
+
+@Sock(app).route("/socket")
+def converse(socket: Any) -> None:
+    socket.send(json.dumps([request.args.get("name"), request.headers.get("x-note"), request.headers.get("euston-peer"), request.remote_addr]))
+    while (message := socket.receive()) != "close":
+        socket.send(message)
+    socket.close(4001, "asked")

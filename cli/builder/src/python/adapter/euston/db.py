@@ -168,7 +168,9 @@ class Connection:
                     session.execute("ROLLBACK", ())
                     self._set_levels([])
             raise
-        self._set_levels(levels_after(self._levels, statement))
+        # Outside a transaction, another thread may have begun one since.
+        if statement.verb in ("BEGIN", "SAVEPOINT") or self.in_transaction:
+            self._set_levels(levels_after(self._levels, statement))
         return rows
 
     def _set_levels(self, levels: list[str | None]) -> None:

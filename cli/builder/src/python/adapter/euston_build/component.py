@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import shutil
 import sys
@@ -14,19 +15,26 @@ from .system import ADAPTER, BuildError, attempt, cache, failure, publish, tempo
 from .toolchain import COMPONENTIZE_PY, Toolchain
 
 WORLD = "spin:up/http-trigger@4.1.0"
+# The adapter's compiled modules, with the interfaces that they import.
+EXTENSIONS = {
+    "_extension": [b"wasi:filesystem/types@0.2.0"],
+    "_node": b"euston:files/unix@0.1.0 euston:process/readiness@0.1.0 euston:process/stacks@0.1.0 wasi:io/poll@0.2.6 wasi:clocks/monotonic-clock@0.2.6".split(),
+}
 
 
 def copy_library(target: Path, is_process: bool = False) -> None:
     """Writes the adapter's packages that run in the guest."""
     for name in ("euston", "euston_guest"):
         shutil.copytree(ADAPTER / name, target / name, ignore=shutil.ignore_patterns("__pycache__"))
-    for name, interface in (("_extension", b"wasi:filesystem/types@0.2.0"), ("_node", b"euston:files/unix@0.1.0")):
+    if is_process:
+        shutil.copy(ADAPTER / "euston_guest" / "process" / "greenlet.py", target)
+    for name, interfaces in EXTENSIONS.items():
         path = target / "euston_guest" / f"{name}{SUFFIX}"
         module = path.read_bytes()
         path.unlink()
-        # componentize-py links each extension that it finds, and a handler must not import euston:files.
+        # componentize-py links each extension that it finds, and a handler must not have the imports of a process.
         if is_process or name != "_node":
-            path.write_bytes(wasm.declare_imports(module, interface))
+            path.write_bytes(functools.reduce(wasm.declare_imports, interfaces, module))
 
 
 def handler_world(task: dict[str, Any]) -> list[str | Path]:
@@ -43,7 +51,7 @@ def process_world(toolchain: Toolchain, work: Path) -> list[str | Path]:
 
 
 def componentize(toolchain: Toolchain, mounts: tuple[Path, Path, Path], task: dict[str, Any], output: Path) -> dict[str, Any]:
-    """Passes `task` to euston_guest.snapshot or euston_guest.process.preload, and returns its report.
+    """Passes `task` to euston_guest.handler.snapshot or euston_guest.process.preload, and returns its report.
 
     The guest sees `mounts` at /0, /1 and /2, the SDK at /3, and the task at /4. It writes
     `output` only if the report says "done".
@@ -61,7 +69,7 @@ def componentize(toolchain: Toolchain, mounts: tuple[Path, Path, Path], task: di
             command += ["--python-path", path.resolve()]
         # A backtrace would push the cause out of the report.
         env = {"PYTHONPATH": str(toolchain.tools), "VIRTUAL_ENV": work, "RUST_BACKTRACE": "0"}
-        result = attempt([*command, "euston_guest.process.main" if is_process else "euston_guest.main"], env, Path(work))
+        result = attempt([*command, "euston_guest.process.main" if is_process else "euston_guest.handler.main"], env, Path(work))
         file = exchange / "report.json"
         report: dict[str, Any] = json.loads(file.read_text()) if file.is_file() else {}
     if "error" in report:

@@ -8,10 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from . import stacks
 from .system import BuildError
 from .wasm import ALIAS, CODE, COMPONENT_HEADER, CUSTOM, EXPORT, FUNCTION, IMPORT, INSTANCE, MODULE, TYPE, Reader, blob, join, number, split, vector
 
 INSTANCE_SORT = 0x12
+POLL, IMPORTED, STACKS = b"wasi:io/poll@0.2.0", b"import:", b"stacks:"
 VALUE_TYPES = bytes.maketrans(b"iI", b"\x7f\x7e")
 EXTENSION = b"/2/euston_guest/_extension.cpython-314-wasm32-wasi.so"
 
@@ -36,7 +38,8 @@ class Instance:
 def forwarding_module(overrides: list[list[bytes]]) -> bytes:
     types, exports, bodies = [], [], []
     for at, (name, parameters, result, slot) in enumerate(overrides):
-        types.append(b"\x60" + blob(parameters.translate(VALUE_TYPES)) + blob(result.translate(VALUE_TYPES)))
+        parameters, result = (letters.translate(VALUE_TYPES, b"-") for letters in (parameters, result))
+        types.append(b"\x60" + blob(parameters) + blob(result))
         exports.append(blob(name) + b"\0" + number(at))
         # No locals, local.get for each parameter, i32.const, call_indirect, end.
         arguments = b"".join(b"\x20%c" % local for local in range(len(parameters)))
@@ -49,16 +52,18 @@ def forwarding_module(overrides: list[list[bytes]]) -> bytes:
 def move_imports(module: bytes, names: list[bytes], source: bytes, target: bytes) -> bytes:
     def move(imports: bytes) -> bytes:
         for name in names:
-            imports = imports.replace(blob(source) + blob(name), blob(target) + blob(name))
+            imports = imports.replace(blob(source) + blob(name.removeprefix(IMPORTED)), blob(target) + blob(name))
         return imports
 
     return join((kind, move(body) if kind == IMPORT else body) for kind, body in split(module))
 
 
 def apply(component: bytes, listing: str) -> bytes:
-    """`listing` is the result of the extension's `overrides()` in this component."""
+    """`listing` is the result of the extension's `overrides()`, and for a process also of its `thread_overrides()`, in this component."""
     overrides = [line.split() for line in listing.encode().splitlines()]
-    names = [override[0] for override in overrides]
+    switching = {name.removeprefix(STACKS).decode(): int(slot) for name, _, _, slot in overrides if name.startswith(STACKS)}
+    names = [override[0] for override in overrides if b":" not in override[0]]
+    imported = [override[0] for override in overrides if override[0].startswith(IMPORTED)]
     # The names of the instances would have the wrong numbers.
     sections = [(kind, body) for kind, body in split(component) if not (kind == CUSTOM and body.startswith(blob(b"component-name")))]
     modules = [at for at, (kind, _) in enumerate(sections) if kind == MODULE]
@@ -69,9 +74,10 @@ def apply(component: bytes, listing: str) -> bytes:
     if filler is None or modules[-1] > min(groups):
         raise BuildError("this build of componentize-py links in an unknown way; please report that")
     libc, extension, overlay = filler.items[b"libc.so"][1], instances[filler.items[EXTENSION][1]], len(instances)
-    for user, source, target, index in ((filler, b"libc.so", b"overlay", overlay), (extension, b"env", b"original", libc)):
+    moves = [(filler, names, b"libc.so", b"overlay", overlay), (extension, names, b"env", b"original", libc)]
+    for user, moved, source, target, index in moves + [(instances[libc], imported, POLL, b"overlay", overlay)] * bool(imported):
         at = modules[user.module or 0]
-        sections[at] = MODULE, move_imports(sections[at][1], names, source, target)
+        sections[at] = MODULE, move_imports(sections[at][1], moved, source, target)
         user.items[target] = INSTANCE_SORT, index
 
     def renumber(index: int) -> int:
@@ -97,4 +103,9 @@ def apply(component: bytes, listing: str) -> bytes:
                 group.insert(group.index(instances[libc]), Instance(len(modules), {b"env": filler.items[b"env"]}))
             sections[at] = kind, vector([instance.encode(renumber) for instance in group])
     sections.insert(modules[-1] + 1, (MODULE, forwarding_module(overrides)))
+    if switching:
+        # It comes last, because it replaces an entry of the function table.
+        instance = Instance(len(modules) + 1, {b"env": filler.items[b"env"]}).encode(renumber)
+        table = b"\0\1\1" + number(len(instances) + 1) + blob(stacks.TABLE_NAME)
+        sections += [(MODULE, stacks.switching_module(**switching)), (INSTANCE, vector([instance])), (ALIAS, vector([table]))]
     return join(sections, COMPONENT_HEADER)

@@ -23,7 +23,7 @@ SNAPSHOTS_KEPT = 16
 
 def build(toolchain: Toolchain, entry: Entry, listing: Listing) -> None:
     library, packages = fetch(toolchain)
-    settings = {**asdict(entry), "is_worker": os.environ.get("EUSTON_WORKER") == "1"}
+    settings = {**asdict(entry), "is_worker": os.environ.get("EUSTON_WORKER") == "1", "threads": int(os.environ.get("EUSTON_THREADS", 1))}
     state = {"snapshot": identify(toolchain, packages), "project": fingerprint([settings, listing.directories], [*listing.files, *installation.files()])}
     stamp = STATE / "build.json"
     previous = json.loads(stamp.read_text()) if stamp.is_file() and (BUILD / "app.wasm").is_file() else {}
@@ -41,6 +41,7 @@ def build(toolchain: Toolchain, entry: Entry, listing: Listing) -> None:
     installation.copy(BUILD / "files" / "0")
     (BUILD / "files" / "tmp").mkdir(exist_ok=True)
     (BUILD / "files" / "euston-python.json").write_text(json.dumps(settings))
+    STATE.mkdir(parents=True, exist_ok=True)
     stamp.write_text(json.dumps(state))
 
 
@@ -63,6 +64,7 @@ def snapshot(toolchain: Toolchain, packages: list[Path]) -> Path:
         say("Importing the packages")
         adapter = target / "shared" / "2"
         copy_library(adapter, is_process=True)
+        link_tree(toolchain.server, adapter)
         with temporary_directory() as work:
             empty, merged = Path(work, "empty"), Path(work, "packages")
             empty.mkdir()

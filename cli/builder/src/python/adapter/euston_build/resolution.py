@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -111,9 +112,10 @@ def is_optional(package: Package, found: Graph, state: Path) -> bool:
 
 
 def report_left_out(names: list[str], chains: dict[str, list[str]], chosen: Choices) -> None:
-    if GREENLET in names:
+    # A process has the adapter's own module of that name.
+    if GREENLET in names and os.environ.get("EUSTON_MODE") != "process":
         warn(
-            f"greenlet cannot run in WebAssembly, so code that uses it fails, such as SQLAlchemy's asyncio extension: {graph.describe(chains[GREENLET])}.\n"
+            f"greenlet cannot run in a handler, so code that uses it fails, such as SQLAlchemy's asyncio extension: {graph.describe(chains[GREENLET])}.\n"
             f"  If the application runs without it, write under {TABLE}: {chosen.omit_line([GREENLET])}"
         )
     if others := sorted(set(names) - {GREENLET}):

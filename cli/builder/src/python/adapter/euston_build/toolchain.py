@@ -15,7 +15,7 @@ from . import mirror
 from .system import ADAPTER, attempt, cache, cached, failure, run, say, temporary_directory, warn
 
 # Each directory of the toolchain, and its lock file.
-LOCKS = {name: ADAPTER / "locks" / f"{name}.txt" for name in ("tools", "sdk", "zones")}
+LOCKS = {name: ADAPTER / "locks" / f"{name}.txt" for name in ("tools", "sdk", "zones", "server")}
 LOCKED = "".join(lock.read_text() for lock in LOCKS.values())
 VERSIONS: dict[str, str] = dict(re.findall(r"^(\S+)==(\S+)", LOCKED, re.MULTILINE))
 COMPONENTIZE_PY = VERSIONS["componentize-py"]
@@ -34,6 +34,8 @@ class Toolchain:
         self.tools = root / "tools"
         self.sdk = root / "sdk"
         self.zones = root / "zones"
+        # For the WebSockets of a process. The project's own versions take precedence.
+        self.server = root / "server"
         sys.path.insert(1, str(self.tools))
         self.mirror = mirror.find()
 

@@ -10,7 +10,7 @@ T = TypeVar("T")
 MODULE_HEADER, COMPONENT_HEADER = b"\0asm\1\0\0\0", b"\0asm\x0d\0\1\0"
 # The sections of a component, and those of a module.
 CUSTOM, MODULE, INSTANCE, ALIAS, COMPONENT_TYPE, COMPONENT_EXPORT = 0, 1, 2, 6, 7, 11
-TYPE, IMPORT, FUNCTION, EXPORT, CODE = 1, 2, 3, 7, 10
+TYPE, IMPORT, FUNCTION, TABLE, GLOBAL, EXPORT, ELEMENT, CODE = 1, 2, 3, 4, 6, 7, 9, 10
 
 
 class Reader(io.BytesIO):
@@ -56,6 +56,7 @@ def declare_imports(module: bytes, interface: bytes) -> bytes:
     """
     package, _, _ = interface.partition(b"@")
     names = [Reader(rest).blob() for rest in dict(split(module))[IMPORT].split(blob(interface))[1:]]
+    names = [name for name in names if not name.startswith(b"[resource-drop]")]
     # The resource `descriptor`, a borrow of it, and the type `func(self)`.
     types = [b"\4\0" + blob(b"descriptor") + b"\3\1", b"\1\x68\0", b"\1\x40\1" + blob(b"self") + b"\1\1\0"]
     instance = b"\x42" + vector(types + [b"\4\0" + blob(name) + b"\1\2" for name in names])
@@ -63,4 +64,4 @@ def declare_imports(module: bytes, interface: bytes) -> bytes:
     outer = b"\x41" + vector([b"\1" + world, b"\4\0" + blob(package + b"-user") + b"\4\0"])
     utf8 = CUSTOM, blob(b"wit-component-encoding") + b"\4\0"
     sections = [utf8, (COMPONENT_TYPE, vector([outer])), (COMPONENT_EXPORT, vector([b"\0" + blob(b"world") + b"\3\0\0"]))]
-    return join([(CUSTOM, blob(b"component-type") + join(sections, COMPONENT_HEADER))], module)
+    return join([(CUSTOM, blob(b"component-type:" + package) + join(sections, COMPONENT_HEADER))], module)

@@ -1,4 +1,4 @@
-"""The part of the adapter that runs in the sandbox. A handler starts in `main`, and a process in `process.main`."""
+"""The part of the adapter that runs in the sandbox. A handler starts in `handler.main`, and a process in `process.main`."""
 
 import importlib.util
 import sys
@@ -14,4 +14,4 @@ if sys.platform == "wasi":
         importlib.import_module(".process.unix", __name__).install()
         sys.modules["_ssl"] = importlib.import_module(".process.tls", __name__)
     else:
-        sys.modules["ssl"] = importlib.import_module(".ssl", __name__)
+        sys.modules["ssl"] = importlib.import_module(".handler.ssl", __name__)

@@ -1,46 +1,17 @@
-"""Imports the application, and starts the server for its kind."""
+"""Finds the application in its module, and tells its kind."""
 
 import ast
 import functools
-import importlib
 import inspect
 import logging
 import sys
-from contextvars import Context
 from typing import Any
-
-from .asgi import AsgiServer
-from .loop import call_inline
-from .protocol import Handler
-from .wsgi import WsgiServer
 
 DEFAULT_ATTRIBUTES = ("app", "application")
 
 
 class EntryError(Exception):
     """The entry of euston.toml names no application."""
-
-
-class Application:
-    def __init__(self, module: str, attribute: str) -> None:
-        self.module = module
-        self.attribute = attribute
-        # Requests inherit the context variables that the import has set.
-        self.context = Context()
-        self.server: AsgiServer | WsgiServer | None = None
-
-    def load(self) -> AsgiServer | WsgiServer:
-        if self.server is None:
-            app = self.context.run(lambda: find(importlib.import_module(self.module), self.attribute))
-            self.server = AsgiServer(app) if is_asgi(app) else WsgiServer(app)
-            log_django_errors()
-        return self.server
-
-    async def start(self) -> Handler:
-        server = call_inline(self.load)
-        if isinstance(server, AsgiServer):
-            await server.start(self.context.copy())
-        return server.handle
 
 
 def find(module: Any, attribute: str) -> Any:

@@ -8,9 +8,10 @@ import wsgiref.validate
 
 import pytest
 from euston_guest import application, wire
-from euston_guest.asgi import AsgiServer
-from euston_guest.loop import REQUEST, SharedLoop, call_inline, run_blocking
-from euston_guest.wsgi import MEMORY_BYTES_MAX, WsgiServer
+from euston_guest.handler.asgi import AsgiServer
+from euston_guest.handler.loop import REQUEST, SharedLoop, run_blocking
+from euston_guest.inline import call_inline
+from euston_guest.handler.wsgi import MEMORY_BYTES_MAX, WsgiServer
 
 
 class Exchange:

@@ -57,7 +57,7 @@ def test_a_file_that_appears_or_changes_is_a_difference(tmp_path: Path) -> None:
 def test_a_package_with_a_key_and_its_importers_are_not_preloaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     # The real one needs the host's bindings.
     monkeypatch.setitem(sys.modules, "euston_guest.warmup", Mock())
-    snapshot = importlib.import_module("euston_guest.snapshot")
+    snapshot = importlib.import_module("euston_guest.handler.snapshot")
     modules = {"drawn": "import os; os.urandom(8)", "configured": "import os; os.getenv('KEY')", "importer": "import drawn", "harmless": ""}
     for name, code in modules.items():
         (tmp_path / f"{name}.py").write_text(code)

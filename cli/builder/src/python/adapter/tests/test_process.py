@@ -24,6 +24,8 @@ LINES = {
     "python": Run("stdin", "-"),
     "gunicorn -w4 -b :80 --chdir=src -e A=b=c shop.wsgi": Serve("shop.wsgi", directory="src", variables={"A": "b=c"}, unused=["workers"]),
     "python -m uvicorn --factory a:b --root-path /api": Serve("a:b", is_factory=True, root_path="/api"),
+    "gunicorn --threads=8 a:b": Serve("a:b", threads=8),
+    "gunicorn --threads 0 a:b": "from 1 to 999",
     "python -O a.py": "-O is not supported",
     "python -m": "needs a value",
     "gunicorn -c settings.py a:b": "'-c' is not supported",

@@ -10,12 +10,12 @@ unsafe extern "C" {
 }
 
 pub fn get() -> c_int {
-    // SAFETY: The guest has one thread.
+    // SAFETY: One thread runs at a time, and each switch keeps the value.
     unsafe { errno }
 }
 
 pub fn set(code: c_int) {
-    // SAFETY: The guest has one thread.
+    // SAFETY: One thread runs at a time, and each switch keeps the value.
     unsafe { errno = code }
 }
 

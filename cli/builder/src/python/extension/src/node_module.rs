@@ -1,4 +1,4 @@
-//! The extension module `euston_guest._node`, which has the imports of `euston:files`. Kinds of lock have the numbers of `fcntl`.
+//! The extension module `euston_guest._node`, which has the imports of `euston:files` and `euston:process`. Kinds of lock have the numbers of `fcntl`.
 
 use core::ffi::{CStr, c_char, c_int};
 
@@ -6,12 +6,14 @@ use crate::errno::Result;
 use crate::python::{
     Method, Module, Object, Py_BuildValue, PyModuleDef_Init, none, number, os_error, parse,
 };
+use crate::threads::host;
 use crate::unix::descriptors::{self, handle};
 use crate::unix::node::{self, Kind, Owner, Range};
 use crate::unix::paths::locate;
 
-static mut METHODS: [Method; 6] = [
+static mut METHODS: [Method; 7] = [
     Method::new(c"functions", functions),
+    Method::new(c"thread_functions", thread_functions),
     Method::new(c"set_mode", set_mode),
     Method::new(c"space", space),
     Method::new(c"lock", lock),
@@ -33,6 +35,11 @@ fn answer(call: impl FnOnce() -> Result<Object>) -> Object {
 /// `functions()` returns an address for `_extension.use_node`.
 unsafe extern "C" fn functions(_module: Object, _arguments: Object) -> Object {
     number(&raw const node::FUNCTIONS as usize)
+}
+
+/// `thread_functions()` returns an address for `_extension.use_threads`.
+unsafe extern "C" fn thread_functions(_module: Object, _arguments: Object) -> Object {
+    number(&raw const host::FUNCTIONS as usize)
 }
 
 /// `set_mode(mode, fd[, path])`

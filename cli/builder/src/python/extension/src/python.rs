@@ -1,9 +1,11 @@
-//! The part of CPython's stable ABI that the module uses. PyO3 would add Rust's standard library to every image.
+//! The part of CPython's API that the module uses. PyO3 would add Rust's standard library to every image.
 
 use core::alloc::{GlobalAlloc, Layout};
 use core::ffi::{CStr, c_char, c_int, c_long, c_void};
 use core::ptr::{dangling, null};
 use core::slice;
+
+use crate::thread_state::ThreadState;
 
 pub type Object = *mut c_void;
 type Function = unsafe extern "C" fn(Object, Object) -> Object;
@@ -15,7 +17,12 @@ unsafe extern "C" {
     pub fn PyBool_FromLong(value: c_long) -> Object;
     pub fn PyErr_NoMemory() -> Object;
     pub fn Py_BuildValue(format: *const c_char, ...) -> Object;
+    pub fn Py_DecRef(object: Object);
     pub fn Py_IncRef(object: Object);
+    pub fn PyDict_Size(dictionary: Object) -> isize;
+    pub fn PyErr_CheckSignals() -> c_int;
+    pub fn PyErr_SetInterruptEx(signal: c_int) -> c_int;
+    pub fn PyGILState_GetThisThreadState() -> *mut ThreadState;
     pub fn PyLong_FromSize_t(value: usize) -> Object;
     pub fn PyModuleDef_Init(module: *mut Module) -> Object;
     fn PyBytes_AsString(bytes: Object) -> *mut u8;
@@ -29,7 +36,10 @@ unsafe extern "C" {
     fn PyObject_CallFunction(function: Object, format: *const c_char, ...) -> Object;
     fn PyErr_GetRaisedException() -> Object;
     fn PyErr_SetRaisedException(error: Object);
-    fn Py_DecRef(object: Object);
+    fn PyEval_RestoreThread(state: *mut ThreadState);
+    fn PyEval_SaveThread() -> *mut ThreadState;
+    safe fn PyThreadState_GetUnchecked() -> *mut ThreadState;
+    safe fn Py_IsNone(object: Object) -> c_int;
     fn aligned_alloc(alignment: usize, size: usize) -> *mut u8;
     fn free(block: *mut u8);
     static PyExc_OSError: Object;
@@ -109,6 +119,25 @@ pub fn value_error(message: &CStr) -> Object {
 pub fn none() -> Object {
     // SAFETY: The format has no values.
     unsafe { Py_BuildValue(c"".as_ptr()) }
+}
+
+pub fn is_none(object: Object) -> bool {
+    Py_IsNone(object) != 0
+}
+
+pub fn holds_gil() -> bool {
+    !PyThreadState_GetUnchecked().is_null()
+}
+
+/// The caller must have the GIL.
+pub fn without_gil<T>(call: impl FnOnce() -> T) -> T {
+    // SAFETY: CPython ends the process if the caller lacks the GIL.
+    unsafe {
+        let state = PyEval_SaveThread();
+        let result = call();
+        PyEval_RestoreThread(state);
+        result
+    }
 }
 
 pub fn number(value: usize) -> Object {

@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from .. import IS_PROCESS, phase
-from ..host.stores import mounts
+from ..stores import mounts
 from . import sqlite_vfs
 
 WRITE = re.compile(r"\s*(INSERT|UPDATE|DELETE|REPLACE|CREATE|ALTER|DROP)\b", re.IGNORECASE)

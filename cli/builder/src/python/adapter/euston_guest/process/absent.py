@@ -6,13 +6,13 @@ An import directly within `try` still fails, because such code has an alternativ
 import dis
 import sys
 from importlib.machinery import ModuleSpec, PathFinder
-from types import FrameType, ModuleType
+from types import CodeType, FrameType, ModuleType
 from typing import Any, NoReturn
 
 from .libraries import STANDARD_LIBRARY
 
 NAMES = set("bz2 ctypes ctypes.util ctypes.wintypes lzma mmap pty resource syslog termios tty _multiprocessing".split())
-IMPORT = dis.opmap["IMPORT_NAME"]
+IMPORT, HANDLE, EXIT_WITH = (dis.opmap[name] for name in ("IMPORT_NAME", "PUSH_EXC_INFO", "WITH_EXCEPT_START"))
 # The build observes `__import__`.
 MACHINERY = ("importlib", "importlib._bootstrap", "importlib._bootstrap_external", "euston_guest.inputs.spy")
 
@@ -46,11 +46,21 @@ def importer(frame: FrameType) -> FrameType:
     return frame
 
 
+def is_in_try(code: CodeType, at: int) -> bool:
+    """The bodies of `except` and `with` have entries in the table too. Their handlers only clean up, and raise the error again."""
+    entries = vars(dis)["_parse_exception_table"](code)
+    while entry := next((one for one in entries if one.start <= at < one.end), None):
+        at = entry.target
+        if code.co_code[at] == HANDLE and code.co_code[at + 2] != EXIT_WITH:
+            return True
+    return False
+
+
 def check_importer(name: str, caller: FrameType) -> None:
     frame = importer(caller)
     code, at = frame.f_code, frame.f_lasti
     is_import = frame is not caller or code.co_code[at] == IMPORT
-    if is_import and any(entry.start <= at < entry.end for entry in vars(dis)["_parse_exception_table"](code)):
+    if is_import and is_in_try(code, at):
         raise ModuleNotFoundError(f"No module named {name!r}", name=name)
 
 

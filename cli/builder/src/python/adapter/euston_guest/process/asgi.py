@@ -2,14 +2,16 @@
 
 import asyncio
 import contextvars
+import socket
 from typing import Any
 from urllib.parse import unquote
 
-from ..asgi import App, Message
+from ..protocol import AsgiApp, Message
+from . import upgrades
 from .bindings import server
 from .exchange import CANCELLED, CURRENT, FULL, OPEN, UNKNOWN_ADDRESS, WRITE_BYTES_MAX, Exchange
 from .loop import Loop
-from .reactor import REACTOR
+from .native import ACCEPT, NATIVE, UPGRADE
 
 
 class AsgiExchange(Exchange):
@@ -84,44 +86,71 @@ class AsgiExchange(Exchange):
 
 
 class Server:
-    def __init__(self, app: App, loop: Loop, state: dict[str, Any], root_path: str, port: int) -> None:
+    def __init__(self, app: AsgiApp, loop: Loop, state: dict[str, Any], root_path: str, port: int) -> None:
         self.app, self.loop, self.state, self.root_path, self.port = app, loop, state, root_path, port
         # Requests inherit the variables that the top level has set.
         self.context = contextvars.copy_context()
         self.tasks: dict[AsgiExchange, asyncio.Task[None]] = {}
         self.unsettled: set[AsgiExchange] = set()
         self.stopped: asyncio.Future[None] = loop.create_future()
+        self.listeners = loop._selector.listeners
+        self.may_accept = True
+        self.websockets: dict[asyncio.Task[None], Any] = {}
 
-    async def serve(self) -> None:
+    async def serve(self, listener: socket.socket | None) -> None:
         """Returns when the container stops, and the requests' background work has ended."""
         self.loop._selector.accept = self.accept
+        self.listeners[ACCEPT] = self.note_request
+        if listener:
+            self.listeners[UPGRADE] = lambda: self.loop.call_soon_threadsafe(self.accept_websockets, listener)
         try:
             await self.stopped
         finally:
             self.loop._selector.accept = None
+            if listener:
+                listener.close()
+        for websocket in self.websockets.values():
+            websocket.close()
+        if self.websockets:
+            await asyncio.wait(self.websockets, timeout=upgrades.CLOSE_SECONDS)
         if self.tasks:
             await asyncio.wait(self.tasks.values())
+
+    def accept_websockets(self, listener: socket.socket) -> None:
+        # Most applications never need this module and its library.
+        from .asgi_websocket import WebSocket
+
+        for connection in () if self.stopped.done() else upgrades.accept_all(listener):
+            websocket = WebSocket()
+            task = self.loop.create_task(websocket.run(connection, self.app, self.scope), context=self.context.copy())
+            self.websockets[task] = websocket
+            task.add_done_callback(self.websockets.pop)
+
+    def note_request(self) -> None:
+        """The stop of the container is reported in the same way."""
+        self.may_accept = True
 
     def accept(self) -> bool:
         while self.unsettled:
             self.unsettled.pop().settle()
-        if REACTOR.is_stopping and not self.stopped.done():
+        if not self.may_accept:
+            return False
+        if NATIVE.is_stopping() and not self.stopped.done():
             self.stopped.set_result(None)
             return True
-        request = server.accept() if REACTOR.may_accept else None
-        if request is None:
-            REACTOR.may_accept = False
+        if (request := server.accept()) is None:
+            self.may_accept = False
             return False
         exchange, context = AsgiExchange(request), self.context.copy()
         context.run(CURRENT.set, exchange)
-        REACTOR.listeners[exchange.id] = exchange.notify
+        self.listeners[exchange.id] = exchange.notify
         task = self.loop.create_task(self.handle(exchange), context=context)
         if not exchange.has_ended:
             self.tasks[exchange] = task
         return True
 
     async def handle(self, exchange: AsgiExchange) -> None:
-        exchange.unsettled = self.unsettled
+        exchange.unsettled, exchange.loop = self.unsettled, self.loop
         try:
             await self.app(self.scope(exchange.request), exchange.receive, exchange.send)
             if not (exchange.is_complete or exchange.flow is CANCELLED):
@@ -129,7 +158,7 @@ class Server:
         except BaseException:
             exchange.log_failure()
         finally:
-            REACTOR.listeners.pop(exchange.id, None)
+            self.listeners.pop(exchange.id, None)
             self.tasks.pop(exchange, None)
             self.unsettled.discard(exchange)
             exchange.end()

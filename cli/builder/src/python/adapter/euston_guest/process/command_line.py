@@ -12,7 +12,7 @@ IMPLIED = set("bind host port worker-class worker-tmp-dir name preload loop http
 # These protect nothing, so they cause a warning. All others are refused.
 UNUSED = set(
     """
-    workers threads timeout graceful-timeout keep-alive timeout-keep-alive timeout-graceful-shutdown max-requests max-requests-jitter
+    workers timeout graceful-timeout keep-alive timeout-keep-alive timeout-graceful-shutdown max-requests max-requests-jitter
     log-level log-file access-log access-logfile access-logformat capture-output forwarded-allow-ips reload use-reloader use-debugger
     """.split()
 )
@@ -39,6 +39,7 @@ class Serve:
     is_factory: bool = False
     root_path: str = ""
     lifespan: str = "auto"
+    threads: int | None = None
     directory: str = "."
     paths: list[str] = field(default_factory=list)
     variables: dict[str, str] = field(default_factory=dict)
@@ -94,7 +95,7 @@ def parse_server(program: str, words: list[str]) -> Serve:
         name, has_value, value = word[2:].partition("=") if word.startswith("--") else (SHORT.get(word[1:2], word), word[2:], word[2:])
         if name != "env":
             # An unknown option is reported before it can take the next word.
-            server_settings("", {name: "auto"})
+            server_settings("", {name: "1" if name == "threads" else "auto"})
         value = value if has_value else "on" if name in FLAGS else take_value(word, words)
         if name == "env":
             variables.update([value.partition("=")[::2]])
@@ -116,6 +117,10 @@ def server_settings(target: str, options: dict[str, Any]) -> Serve:
             command.root_path = value
         elif name == "lifespan" and value in ("auto", "on", "off"):
             command.lifespan = value
+        elif name == "threads":
+            if not re.fullmatch("[1-9][0-9]{0,2}", str(value)):
+                raise UsageError(f"--threads needs a number from 1 to 999, not {value!r}")
+            command.threads = int(value)
         elif name == "chdir":
             command.directory = value
         elif name in ("pythonpath", "app-dir"):

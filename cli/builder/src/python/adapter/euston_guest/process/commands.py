@@ -14,9 +14,9 @@ from types import ModuleType
 from typing import Any
 
 from .. import installed
+from . import serving
 from .command_line import Run, Serve, parse
 from .libraries import unload_hidden
-from .serving import serve
 
 SETTINGS = "/euston-python.json"
 PROJECT = "/0"
@@ -26,6 +26,7 @@ NOT_FOUND = 127
 def run(words: list[str]) -> None:
     with open(SETTINGS, "rb") as file:
         entry = json.load(file)
+    serving.threads = entry["threads"]
     root, directory = (os.path.normpath(f"{PROJECT}/{entry[key]}") for key in ("root", "directory"))
     added = [os.path.abspath(path) for path in os.environ.get("PYTHONPATH", "").split(":") if path]
     sys.path[:] = dict.fromkeys([root, PROJECT, *added, *sys.path])
@@ -51,7 +52,7 @@ def run(words: list[str]) -> None:
         search_first([*command.paths, "."])
     if os.path.exists("gunicorn.conf.py"):
         command.unused.append("gunicorn.conf.py")
-    serve(command)
+    serving.serve(command)
 
 
 def search_first(directories: list[str]) -> None:

@@ -21,8 +21,10 @@ class Exchange:
     is_complete = False
     is_released = False
     has_ended = False
-    # The logical thread of its synchronous code.
-    thread: Any = None
+    # The event loop of an ASGI request.
+    loop: Any = None
+    # Its unfinished work in thread pools.
+    jobs = 0
     # For each of its open transactions, the function that rolls it back.
     transactions: tuple[Callable[[], None], ...] = ()
     trace: str | None = None
@@ -73,19 +75,22 @@ class Exchange:
             self.is_released = True
             server.finish(self.id)
 
-    def end(self) -> None:
-        """Call this when the application has returned."""
-        self.has_ended = True
+    def abandon_transactions(self) -> None:
         try:
             for roll_back in self.transactions:
                 roll_back()
         except Exception:
             self.log_failure()
+
+    def end(self) -> None:
+        """Call this when the application has returned."""
+        self.has_ended = True
+        if self.transactions:
+            self.abandon_transactions()
         if not self.is_started:
             self.head = 500, "content-type:text/plain; charset=utf-8\n"
             self.write(b"Internal Server Error", True)
         self.release()
-        self.thread = None
 
 
 # None at the top level, in the lifespan and in their tasks.

@@ -5,11 +5,11 @@ import sys
 import traceback
 from typing import Any
 
-from ..asgi import App, Message
+from ..protocol import AsgiApp, Message
 
 
 class Lifespan:
-    def __init__(self, app: App, mode: str) -> None:
+    def __init__(self, app: AsgiApp, mode: str) -> None:
         """`mode` is that of uvicorn's --lifespan: auto, on or off."""
         self.app, self.mode = app, mode
         self.state: dict[str, Any] = {}

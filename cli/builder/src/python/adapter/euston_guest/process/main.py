@@ -14,15 +14,16 @@ import euston._backend
 
 from .. import compat, phase, survey, warmup
 from ..compat import archives, missing, storage
-from ..extension import extension
-from ..snapshot import ADAPTER, EXCHANGE, LIBRARY, PACKAGES, PROJECT, UNUSED_LIBRARY, compile_tree
-from . import absent, commands, django_start, django_static, index, modules, polling, pools, sentry, services, serving, sockets, sqlite_files, system, terminal, threads, tracing, unix
+from ..mounts import ADAPTER, EXCHANGE, LIBRARY, PACKAGES, PROJECT, UNUSED_LIBRARY, compile_tree
+from . import absent, commands, django_start, django_static, index, modules, services, serving, signals, sockets, sqlite_files, system, terminal, threads, tracing, unix
+from .native import NATIVE
 from .preload import Preloader
 
 
 class WasiCliRun026(exports.WasiCliRun026):  # type: ignore[misc]
     def run(self) -> None:
         phase.is_build = False
+        NATIVE.start_threads()
         system.run_and_exit(start)
 
 
@@ -39,7 +40,7 @@ def start() -> None:
 def install() -> None:
     system.buffer_lines()
     patches: dict[str, compat.Patch] = {name: patch for name, patch in missing.PATCHES.items() if name != "flask"}
-    for part in (archives, storage, sqlite_files, django_static, threads, pools, polling, sentry, sockets, system, terminal, tracing, serving):
+    for part in (archives, storage, sqlite_files, django_static, threads, signals, sockets, system, terminal, tracing, serving):
         patches.update(part.PATCHES)
     compat.install(patches)
     sys.meta_path.insert(0, absent.Finder())
@@ -66,7 +67,7 @@ def preload() -> Preloader:
     # The project's directory was empty.
     sys.path_importer_cache.pop(str(PROJECT), None)
     importlib.invalidate_caches()
-    report = {"done": True, "skipped": preloader.skipped, "zone_lookup": extension().zone_lookup(), "overrides": extension().overrides()}
+    report = {"done": True, "skipped": preloader.skipped, "zone_lookup": NATIVE.zone_lookup(), "overrides": NATIVE.overrides() + NATIVE.thread_overrides()}
     (EXCHANGE / "report.json").write_text(json.dumps(report))
     return preloader
 

@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import re
 import sqlite3
+import threading
 import weakref
 from collections.abc import Callable, Sequence
 from time import monotonic
@@ -14,12 +15,11 @@ from urllib.parse import urlsplit
 from euston._backend import EustonError, Rows, Value
 from euston._sql import analyze
 
-from ..host import stores
+from .. import stores
 from ..phase import require_sandbox, warn
 from .bindings import server
 from .exchange import CURRENT, Exchange
-from .inline import position, run_loop_until
-from .scheduler import SCHEDULER, Cause, Job
+from .nested import run_loop_until
 
 T = TypeVar("T")
 
@@ -41,66 +41,81 @@ def enter_trace() -> None:
 class Session(stores.Database):
     """A connection to the replicated database.
 
-    Its calls block the process, so the node must never make one wait for a transaction of the same process.
-    Such a call waits here instead, while the loop runs that transaction's request.
+    Its calls block all threads, so the node must never make one wait for a transaction of the same process.
+    Such a call waits here instead, while other threads and the caller's event loop continue.
     """
 
     in_transaction: "weakref.WeakSet[Session]" = weakref.WeakSet()
+    # It is held from the check for a transaction to the end of the statement, and notified when a transaction ends.
+    turn = threading.Condition()
 
     def __init__(self, label: str) -> None:
         enter_trace()
         super().__init__(label)
         self.label = label
         self.is_read_only = False
-        self.job: Job | None = None
+        # Identifies its open transaction.
+        self.transaction: object = None
         self.owner: Exchange | None = None
         self.rollback: weakref.WeakMethod[Callable[[], None]] | None = None
 
     def is_foreign(self) -> bool:
-        return self.rollback is not None and self.owner is not CURRENT.get()
+        return self.transaction is not None and self.owner is not CURRENT.get()
 
     def obstacle(self, sql: str) -> "Session | None":
-        if self.rollback:
+        if self.transaction:
             return self if self.is_foreign() else None
-        if self.is_read_only or not self.in_transaction or analyze(sql).verb in READS or SETTING.fullmatch(sql) or not (position() or SCHEDULER.running):
+        if self.is_read_only or not self.in_transaction or analyze(sql).verb in READS or SETTING.fullmatch(sql):
+            return None
+        # Without a loop or other threads, the transaction cannot end, and the node reports that as SQLite does.
+        if not asyncio._get_running_loop() and threading.active_count() == 1:
             return None
         return next((other for other in self.in_transaction if other.label == self.label and not other.is_read_only), None)
 
-    def wait_for_end(self, seconds: float) -> bool:
-        transaction = self.rollback
-        if position() is None:
-            return bool(SCHEDULER.running) and SCHEDULER.wait(Cause.LOCK, lambda: self.rollback is not transaction, seconds)
-        return run_loop_until(lambda: self.rollback is not transaction, seconds, self.owner)
+    def wait_for_end(self, transaction: object, seconds: float) -> bool:
+        if asyncio._get_running_loop():
+            return run_loop_until(lambda: self.transaction is not transaction, seconds, self.owner)
+        with self.turn:
+            return self.turn.wait_for(lambda: self.transaction is not transaction, seconds)
 
     def execute(self, sql: str, parameters: Sequence[Value]) -> Rows:
         deadline = monotonic() + LOCK_SECONDS
-        while other := self.obstacle(sql):
-            if not other.wait_for_end(deadline - monotonic()):
+        while True:
+            with self.turn:
+                if not (other := self.obstacle(sql)):
+                    return self.execute_now(sql, parameters)
+                transaction = other.transaction
+            if not other.wait_for_end(transaction, deadline - monotonic()):
                 raise sqlite3.OperationalError("database is locked: another request or connection of this process has a transaction")
+
+    def execute_now(self, sql: str, parameters: Sequence[Value]) -> Rows:
         enter_trace()
         rows = super().execute(sql, parameters)
         if found := QUERY_ONLY.match(sql):
             self.is_read_only = found[1].lower() in ("1", "on", "true", "yes")
+        # Another thread may run before the driver calls `began`.
+        if not self.transaction and analyze(sql).verb in ("BEGIN", "SAVEPOINT"):
+            self.transaction, self.owner = object(), CURRENT.get()
+            self.in_transaction.add(self)
         return rows
 
     def began(self, rollback: Callable[[], None]) -> None:
-        self.owner, self.rollback = CURRENT.get(), weakref.WeakMethod(rollback)
-        self.in_transaction.add(self)
-        if not self.is_read_only:
-            self.job = SCHEDULER.job
-            self.job.held += 1
+        self.rollback = weakref.WeakMethod(rollback)
         if self.owner:
             self.owner.transactions += (self.abandon,)
-            if self.owner.has_ended and (found := position()):
-                found[0].call_soon(self.abandon)
+            if self.owner.has_ended and self.owner.loop:
+                self.owner.loop.call_soon_threadsafe(self.abandon)
 
     def abandon(self, _task: object = None) -> None:
-        """Rolls back once the request and the tasks that it has started have ended."""
-        found = position()
-        if self.owner is None or not self.owner.has_ended or self.is_foreign():
+        """Rolls back once the request has ended, and so have the tasks and the work for thread pools that it has started."""
+        owner = self.owner
+        if owner is None or not owner.has_ended or owner.jobs or self.is_foreign():
             return
-        tasks: set[Any] = asyncio.all_tasks(found[0]) - {found[1]} if found else set()
-        if task := next((task for task in tasks if task.get_context().get(CURRENT) is self.owner), None):
+        if owner.loop and owner.loop is not asyncio._get_running_loop():
+            owner.loop.call_soon_threadsafe(self.abandon)
+            return
+        tasks: set[Any] = asyncio.all_tasks() - {asyncio.current_task()} if owner.loop else set()
+        if task := next((task for task in tasks if task.get_context().get(CURRENT) is owner), None):
             task.remove_done_callback(self.abandon)
             task.add_done_callback(self.abandon)
         elif self.rollback and (rollback := self.rollback()):
@@ -108,17 +123,18 @@ class Session(stores.Database):
             rollback()
 
     def ended(self) -> None:
-        if self.owner:
-            self.owner.transactions = tuple(other for other in self.owner.transactions if other != self.abandon)
-        if self.job:
-            self.job.held -= 1
-        self.owner = self.rollback = self.job = None
-        self.in_transaction.discard(self)
+        with self.turn:
+            if self.owner:
+                self.owner.transactions = tuple(other for other in self.owner.transactions if other != self.abandon)
+            self.owner = self.rollback = self.transaction = None
+            self.in_transaction.discard(self)
+            self.turn.notify_all()
 
     def close(self) -> None:
-        self.ended()
-        # Its finalizer closes it, unless the garbage collector already has.
-        del self.connection
+        with self.turn:
+            self.ended()
+            # Its finalizer closes it, unless the garbage collector already has.
+            del self.connection
 
 
 class Bucket(stores.Bucket):

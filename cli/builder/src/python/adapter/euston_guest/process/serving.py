@@ -1,30 +1,32 @@
 """Serves an application, also where a program starts uvicorn or Flask's development server."""
 
 import asyncio
-import importlib
+import importlib.util
 import sys
 from typing import Any
 
 from ..application import EntryError, find, is_asgi, log_django_errors
-from . import asgi, wsgi
+from . import asgi, upgrades, wsgi, wsgi_websocket
 from .bindings import server
 from .command_line import Serve, server_settings
 from .lifespan import Lifespan
 from .loop import Loop
-from .reactor import REACTOR
+from .signals import STOPPING
 
 # The exit code of gunicorn and uvicorn.
 STARTUP_FAILURE = 3
 is_importing = False
+# `threads` under [sandbox].
+threads = 1
 
 
 def serve(command: Serve, app: Any = None) -> None:
     global is_importing
     if command.unused:
         print(f"warning: the node is the server, so these have no effect: {', '.join(command.unused)}. See [sandbox] in euston.toml", file=sys.stderr)
-    runner = asyncio.Runner()
+    runner = asyncio.Runner(loop_factory=Loop)
     # Top-level code may ask for the loop, and schedule work on it.
-    loop = runner.get_loop()
+    asyncio.set_event_loop(loop := runner.get_loop())
     if app is None:
         module, _, attribute = command.target.partition(":")
         is_importing = True
@@ -38,12 +40,22 @@ def serve(command: Serve, app: Any = None) -> None:
         app = app()
     log_django_errors()
     if not is_asgi(app):
-        wsgi.serve(app, listen())
+        serve_wsgi(app, command)
         return
-    with asyncio.Runner() if loop.is_closed() else runner as runner:
+    with asyncio.Runner(loop_factory=Loop) if loop.is_closed() else runner as runner:
         asyncio.set_event_loop(runner.get_loop())
         if code := runner.get_loop().run_until_complete(serve_asgi(app, command)):
             sys.exit(code)
+
+
+def serve_wsgi(app: Any, command: Serve) -> None:
+    # Flask-Sock and Socket.IO use this package. Any other application might not expect a request in a further thread.
+    listener = upgrades.listen() if importlib.util.find_spec("simple_websocket") else None
+    http = wsgi.Server(app, listen(), command.threads or threads)
+    if listener:
+        wsgi_websocket.serve(http, listener)
+    else:
+        http.serve()
 
 
 async def serve_asgi(app: Any, command: Serve) -> int:
@@ -52,13 +64,14 @@ async def serve_asgi(app: Any, command: Serve) -> int:
     lifespan = Lifespan(app, command.lifespan)
     if not await lifespan.announce("startup"):
         return STARTUP_FAILURE
-    await asgi.Server(app, loop, lifespan.state, command.root_path, listen()).serve()
+    listener = upgrades.listen()
+    await asgi.Server(app, loop, lifespan.state, command.root_path, listen()).serve(listener)
     return 0 if await lifespan.announce("shutdown") else 1
 
 
 def listen() -> int:
-    REACTOR.is_serving = True
-    REACTOR.update_signal()
+    STOPPING.is_serving = True
+    STOPPING.update()
     port: int | None = server.listen()
     if port is None:
         sys.exit("error: this command starts a server, but it gets no requests; only a container with a port does")

@@ -4,41 +4,13 @@ import _socket
 import errno
 import ipaddress
 import os
-from collections.abc import Callable
-from select import POLLIN, poll
 from typing import Any
 
 from .. import phase
-from .polling import must_yield, wait_for_events
+from .native import NATIVE
 
 # Programs often pass the numbers of Linux, which are the indices here.
 DIRECTIONS = _socket.SHUT_RD, _socket.SHUT_WR, _socket.SHUT_RDWR
-
-
-def wait_readable(socket: Any) -> None:
-    """Lets threads and signal handlers run while a read blocks."""
-    if not must_yield() or (timeout := socket.gettimeout()) == 0:
-        return
-    poller = poll()
-    try:
-        poller.register(socket, POLLIN)
-        if poller.poll(0):
-            return
-    except (OSError, ValueError):
-        # The read reports that the socket is closed or not connected.
-        return
-    if not wait_for_events(poller, timeout):
-        raise TimeoutError("timed out")
-
-
-def after_waiting(name: str) -> Callable[..., Any]:
-    method = getattr(_socket.socket, name)
-
-    def read(socket: Any, /, *args: Any, **options: Any) -> Any:
-        wait_readable(socket)
-        return method(socket, *args, **options)
-
-    return read
 
 
 def getsockname(socket: Any) -> Any:
@@ -92,6 +64,13 @@ def patch_socket(module: Any) -> None:
     def gethostbyname(host: str) -> Any:
         return getaddrinfo(host, None, module.AF_INET)[0][4][0]
 
+    def socketpair(family: int = module.AF_INET, type: int = module.SOCK_STREAM, proto: int = 0) -> tuple[Any, ...]:
+        phase.require_sandbox("opens a pair of sockets")
+        if type != module.SOCK_STREAM or proto:
+            raise ValueError("in WebAssembly, socketpair supports only SOCK_STREAM with the protocol 0")
+        return tuple(module.socket(family, type, proto, fd) for fd in NATIVE.pipe(True))
+
+    module.socketpair = socketpair
     module.getaddrinfo, module.gethostbyname = getaddrinfo, gethostbyname
     module.dup = os.dup
     module.gethostname = lambda: os.environ.get("HOSTNAME", "localhost")
@@ -100,8 +79,6 @@ def patch_socket(module: Any) -> None:
     module.SHUT_RD, module.SHUT_WR, module.SHUT_RDWR = range(len(DIRECTIONS))
     # CPython defines ESHUTDOWN with the same number.
     vars(errno)["errorcode"][errno.EPIPE] = "EPIPE"
-    for name in ("recv", "recv_into", "recvfrom", "recvfrom_into", "_accept"):
-        setattr(module.socket, name, after_waiting(name))
 
 
 def patch_selector_events(module: Any) -> None:

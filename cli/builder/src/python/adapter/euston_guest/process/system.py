@@ -1,4 +1,4 @@
-"""Standard streams, signals, clocks and the exit of a process."""
+"""Standard streams, pipes, clocks and the exit of a process."""
 
 import atexit
 import contextlib
@@ -18,12 +18,12 @@ from .. import phase
 from .bindings import exit_with_code
 from .command_line import UsageError
 from .local_time import tzset
-from .polling import must_yield
-from .reactor import REACTOR
-from .scheduler import MAIN, SCHEDULER, Cause
+from .native import NATIVE
+from .signals import kill
 from .time_format import strftime
 
 DEFAULTS = {"HOME": "/tmp", "USER": "nobody"}
+CLOSE_SECONDS_MAX = 5
 # That of libc.
 process_id = os.getpid()
 
@@ -77,18 +77,32 @@ def run_and_exit(function: Callable[[], object]) -> None:
     code = 1
     try:
         code = exit_code(function)
-        for callback in [*reversed(vars(threading)["_threading_atexits"]), SCHEDULER.finish_threads]:
-            exit_code(callback)
+        exit_code(vars(threading)["_shutdown"])
         atexit._run_exitfuncs()
-        exit_code(SCHEDULER.finish_daemons)
-        # The interpreter is not finalised, which would close the files. Wrappers are younger than what they wrap.
-        streams = [sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__]
-        files = [one for one in reversed(gc.get_objects()) if issubclass(type(one), io.IOBase.__mro__[1])]
-        for action in [getattr(one, "flush", int) for one in streams + files] + [one.close for one in files]:
-            with contextlib.suppress(Exception):
-                action()
+        if threading.active_count() == 1:
+            close_files()
+        else:
+            # A daemon thread may hold a file's lock for ever, or fail because its file is closed.
+            threading.excepthook = lambda _error: None
+            closing = threading.Thread(target=close_files, daemon=True)
+            try:
+                closing.start()
+                closing.join(CLOSE_SECONDS_MAX)
+            except RuntimeError:
+                close_files()
     finally:
         os._exit(code)
+
+
+def close_files() -> None:
+    """The interpreter is not finalised, which would do this. Wrappers are younger than what they wrap."""
+    streams: list[Any] = [sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__]
+    files = [one for one in reversed(gc.get_objects()) if issubclass(type(one), io.IOBase.__mro__[1])]
+    for action, group in (("flush", streams + files), ("close", files)):
+        for one in group:
+            with contextlib.suppress(Exception):
+                if one in streams or one.writable():
+                    getattr(one, action)()
 
 
 def patch_os(module: Any) -> None:
@@ -98,37 +112,19 @@ def patch_os(module: Any) -> None:
         phase.require_sandbox("exits")
         exit_with_code(status & 0xFF)
 
-    module._exit = exit_now
+    def pipe() -> Any:
+        phase.require_sandbox("opens a pipe")
+        return NATIVE.pipe(False)
+
+    module._exit, module.pipe, module.kill = exit_now, staticmethod(pipe), staticmethod(kill)
     module.getpid, module.getppid = staticmethod(lambda: process_id), staticmethod(lambda: 1)
 
 
-def patch_signal(module: Any) -> None:
-    install = module.signal
-
-    def signal(signalnum: int, handler: Any) -> Any:
-        phase.require_sandbox("handles a signal")
-        previous = install(signalnum, handler)
-        REACTOR.update_signal()
-        return previous
-
-    module.signal = signal
-
-
 def patch_time(module: Any) -> None:
-    block = module.sleep
-
-    def sleep(seconds: float, /) -> None:
-        if must_yield() and seconds >= 0:
-            if SCHEDULER.job is MAIN:
-                REACTOR.wait(0)
-            SCHEDULER.wait(Cause.SLEEP, bool, seconds)
-        else:
-            block(seconds)
-
     # A built-in function does not become a method in a class.
-    module.sleep, module.strftime, module.tzset = staticmethod(sleep), staticmethod(strftime), tzset
+    module.strftime, module.tzset = staticmethod(strftime), tzset
     # WASI has no CPU clock. libc uses the elapsed time instead, but counts it from the build.
     module.process_time, module.process_time_ns = module.monotonic, module.monotonic_ns
 
 
-PATCHES = {"os": patch_os, "signal": patch_signal, "time": patch_time}
+PATCHES = {"os": patch_os, "time": patch_time}

@@ -1,26 +1,13 @@
 """Standard input on a terminal: Ctrl-C, and prompts without echo."""
 
 import builtins
-import io
 import os
 import signal
 import sys
-from select import POLLIN, poll
 from typing import Any, TextIO
 
 from .bindings import terminal
-from .polling import wait_for_events
-from .reactor import REACTOR
-
-
-class Input(io.FileIO):
-    def readinto(self, buffer: Any, /) -> int:
-        poller = poll()
-        poller.register(self, POLLIN)
-        wait_for_events(poller, None)
-        return super().readinto(buffer)
-
-    read, readall = io.RawIOBase.read, io.RawIOBase.readall  # type: ignore[assignment]
+from .signals import STOPPING
 
 
 def read_line(prompt: object = "", /) -> str:
@@ -33,10 +20,10 @@ def read_line(prompt: object = "", /) -> str:
 
 def attach() -> None:
     if os.isatty(0):
-        stream = io.TextIOWrapper(io.BufferedReader(Input(0, closefd=False)), "utf-8")
+        stream = open(0, encoding="utf-8", closefd=False)
         vars(sys).update(stdin=stream, __stdin__=stream)
         builtins.input = read_line
-        REACTOR.signal = signal.SIGINT
+        STOPPING.number = signal.SIGINT
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 

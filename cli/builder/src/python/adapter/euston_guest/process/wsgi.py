@@ -1,23 +1,22 @@
-"""A WSGI server (PEP 3333) that handles one request at a time, like gunicorn's default worker."""
+"""A WSGI server (PEP 3333) like one worker of gunicorn, with one thread or several."""
 
 import functools
 import io
-import itertools
-import math
 import os
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
+from ..phase import warn
 from ..protocol import ClientDisconnected
 from ..wire import PartReader
-from ..wsgi import App
+from ..protocol import WsgiApp
 from .bindings import server
 from .exchange import CANCELLED, CURRENT, FULL, UNKNOWN_ADDRESS, WRITE_BYTES_MAX, Exchange
 from .headers import parse_headers
-from .reactor import REACTOR
-from .scheduler import SCHEDULER
+from .native import ACCEPT, NATIVE
 
 
 class WsgiExchange(Exchange):
@@ -47,10 +46,8 @@ class WsgiExchange(Exchange):
             is_last = is_last or self.unsent == 0
         for start in range(0, len(data) or is_last, WRITE_BYTES_MAX):
             while self.flow is FULL:
-                # The application may have waited since the last write, which consumes the token.
+                NATIVE.wait_for_token(self.id)
                 self.refresh()
-                if self.flow is FULL:
-                    REACTOR.wait(None)
             if self.flow is CANCELLED:
                 raise ClientDisconnected("the client has left")
             self.write(data[start : start + WRITE_BYTES_MAX], is_last and start + WRITE_BYTES_MAX >= len(data))
@@ -63,10 +60,10 @@ class WsgiExchange(Exchange):
             if data:
                 return data
             if self.has_more:
-                REACTOR.wait(None)
+                NATIVE.wait_for_token(self.id)
         return b""
 
-    def run(self, app: App, base: dict[str, Any]) -> None:
+    def run(self, app: WsgiApp, base: dict[str, Any]) -> None:
         try:
             result = app(self.environment(base), self.start_response)
             try:
@@ -80,11 +77,12 @@ class WsgiExchange(Exchange):
             pass
         except BaseException as error:
             # The handler of SIGTERM may exit. A view that does fails only its request, as under gunicorn.
-            if REACTOR.is_stopping and not isinstance(error, Exception):
+            if NATIVE.is_stopping() and not isinstance(error, Exception):
                 raise
             self.log_failure()
         finally:
             self.end()
+            NATIVE.drop_token(self.id)
 
     def environment(self, base: dict[str, Any]) -> dict[str, Any]:
         request = self.request
@@ -116,37 +114,53 @@ def variable_of(header: str) -> str | None:
     return key if key in ("CONTENT_TYPE", "CONTENT_LENGTH") else f"HTTP_{key}"
 
 
-def serve(app: App, port: int) -> None:
-    """Returns when the container stops."""
-    base = {
-        "SCRIPT_NAME": os.environ.get("SCRIPT_NAME", ""),
-        "SERVER_NAME": UNKNOWN_ADDRESS,
-        "SERVER_PORT": str(port),
-        "SERVER_PROTOCOL": "HTTP/1.1",
-        "wsgi.version": (1, 0),
-        "wsgi.input_terminated": True,
-        "wsgi.errors": sys.stderr,
-        "wsgi.multithread": False,
-        "wsgi.multiprocess": True,
-        "wsgi.run_once": False,
-    }
-    served = itertools.count(1)
+class Server:
+    """The main thread serves too. The others start when all existing ones are busy."""
 
-    def is_stopping() -> bool:
-        return REACTOR.is_stopping
+    def __init__(self, app: WsgiApp, port: int, threads: int) -> None:
+        self.app, self.threads_max = app, threads
+        self.threads, self.idle = 1, 0
+        self.is_closed = False
+        self.base = {
+            "SCRIPT_NAME": os.environ.get("SCRIPT_NAME", ""),
+            "SERVER_NAME": UNKNOWN_ADDRESS,
+            "SERVER_PORT": str(port),
+            "SERVER_PROTOCOL": "HTTP/1.1",
+            "wsgi.version": (1, 0),
+            "wsgi.input_terminated": True,
+            "wsgi.errors": sys.stderr,
+            "wsgi.multithread": threads > 1,
+            "wsgi.multiprocess": True,
+            "wsgi.run_once": False,
+        }
 
-    def step(timeout: float) -> None:
-        request = server.accept()
-        if request is None:
-            SCHEDULER.idle(timeout, None, is_stopping, step)
+    def serve(self) -> None:
+        """Each thread runs this, until the container stops."""
+        try:
+            while not (self.is_closed or NATIVE.is_stopping()):
+                if (request := server.accept()) is None:
+                    self.idle += 1
+                    NATIVE.wait_for_token(ACCEPT)
+                    self.idle -= 1
+                    continue
+                if self.threads_max > 1:
+                    self.hand_over()
+                exchange = WsgiExchange(request)
+                CURRENT.set(exchange)
+                exchange.run(self.app, self.base)
+                CURRENT.set(None)
+        finally:
+            self.is_closed = True
+            NATIVE.post_token(ACCEPT)
+
+    def hand_over(self) -> None:
+        """The node reports a request only after `accept` has found none, so another thread has to call that."""
+        NATIVE.post_token(ACCEPT)
+        if self.idle or self.threads >= self.threads_max:
             return
-        exchange = WsgiExchange(request)
-        CURRENT.set(exchange)
-        exchange.run(app, base)
-        CURRENT.set(None)
-        # Under constant load, threads must still run, and tokens must not accumulate.
-        if SCHEDULER.pending or next(served) % 16 == 0:
-            SCHEDULER.idle(0, None, is_stopping, step)
-
-    while not REACTOR.is_stopping:
-        step(math.inf)
+        self.threads += 1
+        try:
+            threading.Thread(target=self.serve, name=f"wsgi-{self.threads}").start()
+        except RuntimeError as error:
+            self.threads -= 1
+            warn(f"fewer requests than `threads` run at once: {error}")

@@ -5,11 +5,14 @@ use alloc::collections::BTreeMap;
 use core::cell::Cell;
 use core::ffi::{c_int, c_void};
 
+use libc::socklen_t;
+
 use crate::errno::{Result, check};
 
 pub type Data = *mut c_void;
 type Action = Option<unsafe extern "C" fn(Data)>;
-type Transfer = Option<extern "C" fn(Data, Data, usize, c_int, Data, usize) -> usize>;
+type Transfer = Option<extern "C" fn(Data, Data, usize, c_int, Data, usize) -> isize>;
+type Name = Option<unsafe extern "C" fn(Data, *mut libc::sockaddr_in, *mut socklen_t) -> c_int>;
 
 /// Linux also limits a process, and a leak must not use all memory.
 const NUMBER_MAX: c_int = 65_535;
@@ -25,15 +28,24 @@ pub struct Entry {
 #[derive(Clone, Copy)]
 pub struct Methods {
     pub free: Action,
-    pub for_streams: [usize; 3],
+    pub get_streams: [usize; 2],
+    pub set_blocking: Option<extern "C" fn(Data, bool) -> c_int>,
     pub status: Option<unsafe extern "C" fn(Data, *mut libc::stat) -> c_int>,
     pub get_file: usize,
     pub seek: Option<extern "C" fn(Data, i64, c_int) -> i64>,
     pub close_streams: Action,
-    pub for_flags_and_connections: [usize; 9],
+    pub get_flags: Option<extern "C" fn(Data) -> c_int>,
+    pub set_flags: Option<extern "C" fn(Data, c_int) -> c_int>,
+    pub for_terminals_and_connections: [usize; 4],
+    /// Its own and the peer's.
+    pub names: [Name; 2],
+    pub listen: usize,
     pub receive: Transfer,
     pub send: Transfer,
-    pub others: [usize; 5],
+    pub shut_down: Option<extern "C" fn(Data, c_int) -> c_int>,
+    pub get_option: Option<unsafe extern "C" fn(Data, c_int, c_int, *mut c_int, Data) -> c_int>,
+    pub set_option: Option<extern "C" fn(Data, c_int, c_int, Data, socklen_t) -> c_int>,
+    pub for_poll: [usize; 2],
 }
 
 /// The start of an open file or directory.
@@ -66,6 +78,16 @@ unsafe extern "C" {
     fn descriptor_table_insert(entry: Entry) -> c_int;
 }
 
+pub fn entry(fd: c_int) -> Result<Entry> {
+    descriptor_table_get_ref(fd).copied().ok_or(libc::EBADF)
+}
+
+/// Whether `recv` and `send` work on it, as on sockets, pipes and devices.
+pub fn is_connection(fd: c_int) -> bool {
+    // SAFETY: An entry's methods are alive.
+    entry(fd).is_ok_and(|entry| unsafe { (*entry.methods).receive.is_some() })
+}
+
 /// `None` is a socket, a device or a standard stream. The reference is valid until the descriptor is closed.
 pub fn file<'a>(fd: c_int) -> Result<Option<&'a File>> {
     let entry = descriptor_table_get_ref(fd).ok_or(libc::EBADF)?;
@@ -91,7 +113,7 @@ pub fn close_streams(fd: c_int) {
 pub fn duplicate(fd: c_int) -> Result<c_int> {
     let entry = descriptor_table_get_ref(fd).ok_or(libc::EBADF)?;
     let all = &raw mut SHARED;
-    // SAFETY: The guest has one thread. The copy of the methods lives until the last number is closed.
+    // SAFETY: One thread runs at a time. The copy of the methods lives until the last number is closed.
     unsafe {
         let shared = (*all).entry(entry.data).or_insert_with(|| Shared {
             count: 1,
@@ -121,7 +143,7 @@ pub fn insert(entry: Entry) -> Result<c_int> {
 
 unsafe extern "C" fn release(data: Data) {
     let all = &raw mut SHARED;
-    // SAFETY: The guest has one thread, and libc has removed one number of `data`.
+    // SAFETY: One thread runs at a time, and libc has removed one number of `data`.
     unsafe {
         let Some(shared) = (*all).get_mut(&data) else {
             return;

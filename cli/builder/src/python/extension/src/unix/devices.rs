@@ -48,10 +48,10 @@ extern "C" fn seek(_: Data, _: i64, _: c_int) -> i64 {
     0
 }
 
-extern "C" fn receive(_: Data, _: Data, _: usize, _: c_int, _: Data, _: usize) -> usize {
+extern "C" fn receive(_: Data, _: Data, _: usize, _: c_int, _: Data, _: usize) -> isize {
     0
 }
 
-extern "C" fn send(_: Data, _: Data, length: usize, _: c_int, _: Data, _: usize) -> usize {
-    length
+extern "C" fn send(_: Data, _: Data, length: usize, _: c_int, _: Data, _: usize) -> isize {
+    length as isize
 }

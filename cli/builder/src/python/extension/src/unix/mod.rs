@@ -10,17 +10,19 @@ mod metadata;
 pub mod node;
 mod open;
 pub mod paths;
-mod transfer;
+pub mod pipes;
+pub mod transfer;
 
 use alloc::format;
+use alloc::string::String;
 use core::ffi::c_int;
 
 use crate::errno::check;
 use crate::python::{Object, Py_BuildValue, none, number, os_error, parse};
 
-/// `overrides()` has a line for each: the name, the types of the parameters and the result (`i` is i32, `I` is i64), and the table index.
+/// `overrides()` has a line for each: the name, the types of the parameters and the result (`i` is i32, `I` is i64, `-` is none), and the table index.
 pub unsafe extern "C" fn overrides(_module: Object, _arguments: Object) -> Object {
-    let all = [
+    listing(&[
         (
             "__wasilibc_find_relpath_alloc iiiii i",
             paths::find_relative as *const (),
@@ -48,10 +50,12 @@ pub unsafe extern "C" fn overrides(_module: Object, _arguments: Object) -> Objec
         ("send iiii i", transfer::send as _),
         ("recv iiii i", transfer::recv as _),
         ("fcntl iii i", locks::fcntl as _),
-    ];
-    let text = all
-        .map(|(name, index)| format!("{name} {}\n", index as usize))
-        .concat();
+    ])
+}
+
+pub fn listing(all: &[(&str, *const ())]) -> Object {
+    let line = |(name, index): &(&str, *const ())| format!("{name} {}\n", *index as usize);
+    let text: String = all.iter().map(line).collect();
     // SAFETY: The values match the format.
     unsafe { Py_BuildValue(c"s#".as_ptr(), text.as_ptr(), text.len()) }
 }

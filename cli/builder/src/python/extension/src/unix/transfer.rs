@@ -5,7 +5,7 @@
 
 use core::ffi::{c_int, c_void};
 use core::mem::MaybeUninit;
-use core::ptr::null_mut;
+use core::ptr::{null, null_mut};
 
 use libc::{EBADF, EINVAL, EIO, ESPIPE, O_APPEND, O_DSYNC, O_RDONLY, O_SYNC, O_WRONLY};
 
@@ -13,14 +13,15 @@ use super::descriptors::{self, File};
 use super::node::{NODE, Outcome};
 use crate::errno::{Result, check, report};
 use crate::global::Global;
+use crate::threads::waits;
 
 /// Bounds the host's copy.
 const CHUNK_BYTES: usize = 1 << 20;
 /// A host may limit one read, but to no less than this.
 const READ_LIMIT_MIN: usize = 4096;
 
-/// The buffer of the current read.
-static DESTINATION: Global<(*mut c_void, usize)> = Global::new((null_mut(), 0));
+/// The buffer for the list that the current call of the host returns.
+pub static DESTINATION: Global<(*mut c_void, usize)> = Global::new((null_mut(), 0));
 
 #[repr(C)]
 struct Chunk {
@@ -35,7 +36,7 @@ unsafe extern "C" {
     fn read_descriptor(file: u32, length: u64, offset: i64, out: *mut Outcome<Chunk, u8>);
 }
 
-/// The host calls this for the list that `read_descriptor` returns.
+/// The host calls this for a list that it returns.
 #[unsafe(no_mangle)]
 extern "C" fn cabi_import_realloc(_: usize, _: usize, _: usize, size: usize) -> *mut c_void {
     let (buffer, length) = DESTINATION.get();
@@ -136,7 +137,10 @@ fn seekable<'a>(fd: c_int, offset: i64) -> Result<&'a File> {
 pub unsafe extern "C" fn read(fd: c_int, buffer: *mut c_void, length: usize) -> isize {
     report(|| unsafe {
         let Some(file) = descriptors::file(fd)? else {
-            return check(libc::read(fd, buffer, length));
+            return match descriptors::is_connection(fd) {
+                true => check(recv(fd, buffer, length, 0)),
+                false => waits::when_readable(fd, |fd| check(libc::read(fd, buffer, length))),
+            };
         };
         let count = read_at(file, buffer, length, file.offset.get())?;
         file.offset.update(|offset| offset + count as i64);
@@ -155,6 +159,9 @@ pub unsafe extern "C" fn pread(
 
 pub unsafe extern "C" fn write(fd: c_int, data: *const c_void, length: usize) -> isize {
     report(|| unsafe {
+        if descriptors::is_connection(fd) {
+            return check(send(fd, data, length, 0));
+        }
         let Some(file) = descriptors::file(fd)? else {
             return repeat(length, 1, |done| {
                 check(libc::write(fd, data.add(done), length - done))
@@ -205,19 +212,15 @@ pub unsafe extern "C" fn ftruncate(fd: c_int, length: i64) -> c_int {
     })
 }
 
-/// libc reports each failure of a connection as EIO, which is no `ConnectionError`.
-fn check_connection(count: isize) -> Result<isize> {
-    check(count).map_err(|code| if code == EIO { libc::ECONNRESET } else { code })
-}
-
 pub unsafe extern "C" fn send(
     fd: c_int,
     data: *const c_void,
     length: usize,
     flags: c_int,
 ) -> isize {
-    let step =
-        |done| check_connection(unsafe { libc::send(fd, data.add(done), length - done, flags) });
+    let step = |done| {
+        check(unsafe { waits::send_to(fd, data.add(done), length - done, flags, null(), 0) })
+    };
     report(|| repeat(length, 1, step))
 }
 
@@ -227,5 +230,5 @@ pub unsafe extern "C" fn recv(
     length: usize,
     flags: c_int,
 ) -> isize {
-    report(|| check_connection(unsafe { libc::recv(fd, buffer, length, flags) }))
+    unsafe { waits::receive_from(fd, buffer, length, flags, null_mut(), null_mut()) }
 }

@@ -2,6 +2,7 @@
 
 import _socket
 import contextlib
+import threading
 import weakref
 from socket import socket as PlainSocket
 from typing import Any, NoReturn
@@ -62,7 +63,7 @@ class SocketTransport:
     def receive(self, size: int) -> bytes:
         return PlainSocket.recv(self.socket(), size)
 
-    def send(self, data: bytearray) -> int:
+    def send(self, data: bytes) -> int:
         return _socket.socket.send(self.socket(), data)
 
 
@@ -82,6 +83,7 @@ class Connection:
         self.context, self.host, self.transport, self.server_hostname = context, host, transport, name
         self.verifies, self.suites = verifies, suites
         self.plaintext, self.unsent = MemoryBIO(), bytearray()
+        self.sending = threading.Lock()
         self.header, self.record_left = b"", 0
         # How much of an interrupted `write` is already encrypted. The caller repeats that call.
         self.taken = 0
@@ -114,7 +116,9 @@ class Connection:
     def flush(self) -> None:
         try:
             while self.unsent:
-                del self.unsent[: self.transport.send(self.unsent)]
+                # One thread may write while another reads.
+                with self.sending:
+                    del self.unsent[: self.transport.send(bytes(self.unsent))]
         except BlockingIOError:
             raise SSLWantWriteError(c.SSL_ERROR_WANT_WRITE, "The operation did not complete (write)") from None
 

@@ -10,13 +10,16 @@ from spin_sdk.wit import exports
 
 import euston._backend
 
-from . import compat, snapshot
-from .compat import archives, http, httpx, missing, storage, threads
-from .host import services
-from .host.exchange import HostExchange
-from .host.scheduler import SCHEDULER, Call
+from .. import compat
+from . import snapshot
+from ..compat import archives, missing, storage
+from . import http, httpx, threads
+from . import services
+from .exchange import HostExchange
+from .scheduler import SCHEDULER, Call
 from .loop import LOOP, REQUEST
-from .protocol import ClientDisconnected, Handler
+from ..protocol import ClientDisconnected
+from .protocol import Handler
 
 
 class HttpHandler(exports.HttpHandler):

@@ -20,7 +20,7 @@ from spin_sdk import wit
 from spin_sdk.wit.imports import wasi_clocks_monotonic_clock_0_3_0 as clock
 
 from .. import phase
-from ..loop import LOOP
+from .loop import LOOP
 
 # From the Canonical ABI.
 EXIT, WAIT = 0, 2

@@ -2,19 +2,18 @@
 
 import asyncio
 import traceback
-from collections.abc import Awaitable, Callable
 from contextvars import Context
 from typing import Any
 from urllib.parse import unquote
 
-from .protocol import ClientDisconnected, Exchange
+from ..protocol import ClientDisconnected
+from ..protocol import AsgiApp, Message
+from .protocol import Exchange
 
-Message = dict[str, Any]
-App = Callable[[Message, Callable[[], Awaitable[Message]], Callable[[Message], Awaitable[None]]], Awaitable[None]]
 
 
 class AsgiServer:
-    def __init__(self, app: App) -> None:
+    def __init__(self, app: AsgiApp) -> None:
         self.app = app
         self.state: dict[str, Any] = {}
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from spin_sdk.wit.imports import wasi_http_types_0_3_0 as types
 
-from ..loop import LOOP
+from .loop import LOOP
 from ..protocol import ClientDisconnected
 from .body import BodyReader, BodyWriter, new_fields
 from .scheduler import Call

@@ -3,14 +3,13 @@
 import io
 import sys
 import tempfile
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import IO, Any
 from urllib.parse import unquote_to_bytes
 
-from .loop import call_inline
+from ..inline import call_inline
+from ..protocol import WsgiApp
 from .protocol import Exchange
-
-App = Callable[[dict[str, Any], Callable[..., Callable[[bytes], None]]], Iterable[bytes]]
 
 # A larger request body goes to a file.
 MEMORY_BYTES_MAX = 1 << 20
@@ -42,7 +41,7 @@ class Response:
 
 
 class WsgiServer:
-    def __init__(self, app: App) -> None:
+    def __init__(self, app: WsgiApp) -> None:
         self.app = app
 
     async def handle(self, exchange: Exchange) -> None:

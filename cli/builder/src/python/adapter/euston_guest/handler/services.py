@@ -9,10 +9,10 @@ from urllib.parse import urlsplit
 
 from euston._backend import EustonError, Rows, Value
 
-from ..loop import LOOP, REQUEST
+from .loop import LOOP, REQUEST
 from ..phase import require_sandbox, warn
 from .client import Request, send_blocking
-from .stores import Bucket, Database
+from ..stores import Bucket, Database
 
 # As long as a transaction waits for another one.
 RESERVATION_SECONDS = 10

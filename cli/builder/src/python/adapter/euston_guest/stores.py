@@ -8,8 +8,8 @@ from componentize_py_types import Err
 
 from euston._backend import EustonError, Rows, Value
 
-from .. import IS_PROCESS
-from ..phase import require_sandbox
+from . import IS_PROCESS
+from .phase import require_sandbox
 
 if TYPE_CHECKING or not IS_PROCESS:
     from spin_sdk.wit.imports import spin_sqlite_sqlite_3_1_0 as sqlite

@@ -12,26 +12,23 @@ import importlib
 import json
 import os
 import pkgutil
-import py_compile
 import shutil
 import sys
 import tempfile
 import traceback
-import warnings
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from . import installed, phase, survey, warmup
-from .application import Application, EntryError
-from .extension import extension
-from .inputs import Inputs
-from .inputs.randomness import DRAWS
-from .rewind import Checkpoint, forget
+from .. import installed, phase, survey, warmup
+from ..application import EntryError
+from ..mounts import ADAPTER, EXCHANGE, LIBRARY, PACKAGES, PROJECT, UNUSED_LIBRARY, compile_tree
+from .application import Application
+from ..extension import extension
+from ..inputs import Inputs
+from ..inputs.randomness import DRAWS
+from ..rewind import Checkpoint, forget
 
-# The mounts of euston_build.component.
-PROJECT, PACKAGES, ADAPTER, EXCHANGE, LIBRARY = Path("/0"), Path("/1"), Path("/2"), Path("/4"), Path("/python")
-UNUSED_LIBRARY = ("__pycache__", "test", "idlelib", "tkinter", "turtledemo", "ensurepip", "venv", "pydoc_data", "config-*")
 OUTPUT_CHARACTERS_MAX = 2000
 OBSTACLES_SHOWN_MAX = 8
 DEFAULTS = {"HOME": "/tmp"}
@@ -98,14 +95,6 @@ def precompile(library: str | None) -> Report:
                 (target / name).write_bytes(Path(directory, name).read_bytes())
     compile_tree(PACKAGES)
     return {}
-
-
-def compile_tree(root: Path) -> None:
-    """The bytecode is valid whatever the time of its source, which an image does not keep."""
-    with warnings.catch_warnings(action="ignore"):
-        for path in root.rglob("*.py"):
-            if "tests" not in path.parts:
-                py_compile.compile(str(path), invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH, quiet=2)
 
 
 def load(task: dict[str, Any], snapshot: Snapshot) -> Report:

@@ -7,7 +7,8 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from typing import Any
 
-from ..loop import BlockingLoop, call_inline, run_blocking
+from ..inline import call_inline
+from .loop import BlockingLoop, run_blocking
 
 
 def completed(function: Callable[..., Any], *args: Any) -> Future[Any]:

@@ -15,7 +15,7 @@ from spin_sdk.wit.imports import wasi_http_types_0_3_0 as types
 from spin_sdk.wit.imports import wasi_io_poll_0_2_6 as poll
 from spin_sdk.wit.imports import wasi_io_streams_0_2_6 as streams
 
-from ..loop import LOOP
+from .loop import LOOP
 from ..phase import require_sandbox
 from .body import READ_BYTES, BodyReader, BodyWriter, new_fields
 

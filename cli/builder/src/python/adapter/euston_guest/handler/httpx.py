@@ -5,8 +5,8 @@ import ssl
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
-from ..host.client import ConnectError, ConnectTimeout, Request, send, send_blocking
-from ..loop import LOOP
+from .client import ConnectError, ConnectTimeout, Request, send, send_blocking
+from .loop import LOOP
 
 ERRORS: list[tuple[Any, str]] = [
     (ConnectTimeout, "ConnectTimeout"),

@@ -6,11 +6,13 @@ import sys
 import threading
 import time
 import traceback
-from asyncio import events, tasks
+from asyncio import events
 from collections import deque
 from collections.abc import Awaitable, Callable
 from contextvars import Context, ContextVar
 from typing import Any, NoReturn, TypeVar, TypeVarTuple
+
+from ..inline import call_inline
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
@@ -19,23 +21,6 @@ Arguments = TypeVarTuple("Arguments")
 REQUEST: ContextVar[object] = ContextVar("euston.request", default=None)
 # After this many rounds of callbacks the host gets a turn, so that polling with sleep(0) sees I/O.
 ROUNDS_MAX = 1000
-
-
-def call_inline(function: Callable[..., T], *args: Any) -> T:
-    """Calls a function as a worker thread would: without a running loop or a current task."""
-    loop: asyncio.AbstractEventLoop | None = events._get_running_loop()
-    if loop is None:
-        return function(*args)
-    task = asyncio.current_task(loop)
-    if task is not None:
-        tasks._leave_task(loop, task)
-    events._set_running_loop(None)
-    try:
-        return function(*args)
-    finally:
-        events._set_running_loop(loop)
-        if task is not None:
-            tasks._enter_task(loop, task)
 
 
 def run_blocking(awaitable: Awaitable[T], context: Context | None = None) -> T:

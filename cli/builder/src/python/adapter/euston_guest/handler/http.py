@@ -5,7 +5,7 @@ import ssl
 from collections.abc import Iterator
 from typing import Any
 
-from ..host.client import ConnectError, ConnectTimeout, Request, send_blocking
+from .client import ConnectError, ConnectTimeout, Request, send_blocking
 from ..wire import PartReader, format_response, parse_request
 
 PROXY_REFUSAL = "proxies are not supported in a sandbox"

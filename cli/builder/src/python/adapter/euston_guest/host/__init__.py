@@ -1,1 +1,0 @@
-"""Calls to the node, through the bindings that componentize-py generates for Spin's SDK."""

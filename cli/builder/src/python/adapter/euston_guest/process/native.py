@@ -1,0 +1,12 @@
+"""The adapter's compiled module, with the functions for threads, pipes and the node's tokens."""
+
+import importlib
+
+from ..extension import extension
+from .unix.node import MODULE
+
+# The tokens of `euston:process/readiness`, besides the IDs of requests.
+STOP, UPGRADE, ACCEPT = 1, 2, 0x2000_0000
+
+NATIVE = extension()
+NATIVE.use_threads(MODULE.thread_functions(), vars(importlib.import_module("importlib._bootstrap"))["_module_locks"])
