@@ -50,7 +50,7 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a development cluster in this process, until Ctrl-C
     Dev(Box<DevArgs>),
-    /// Create a project in Rust, TypeScript or Python
+    /// Create a project in Rust, Go, TypeScript or Python
     New(NewArgs),
     /// Write the euston.toml of an existing project, and list what it must change
     Init(InitArgs),

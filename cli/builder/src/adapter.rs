@@ -122,6 +122,10 @@ pub(crate) fn environment(file: &Settings, variables: &[String]) -> Environment 
         ),
         ("EUSTON_WORKER", file.worker.then(|| "1".to_owned())),
         (
+            "EUSTON_THREADS",
+            file.sandbox.threads.map(|count| count.to_string()),
+        ),
+        (
             "EUSTON_COMMANDS",
             Some(serde_json::json!(file.command_lines()).to_string()),
         ),
@@ -185,10 +189,11 @@ mod tests {
     #[test]
     fn the_adapter_gets_the_mode_and_the_command_lines() {
         for (keys, expected) in [
-            ("", "A,B handler - [] -"),
+            ("", "A,B handler - - [] -"),
+            ("edition = 2\nsandbox.threads = 8", "A,B process - 8 [] -"),
             (
                 "edition = 2\nworker = true\nargs = ['a b']",
-                r#"A,B process 1 [["a b"]] -"#,
+                r#"A,B process 1 - [["a b"]] -"#,
             ),
         ] {
             let text = format!("build = {{ adapter = 'python', entry = 'a' }}\n{keys}");

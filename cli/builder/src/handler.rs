@@ -8,7 +8,10 @@ pub(crate) const NO_WEBSOCKETS: &str =
 pub(crate) const NO_THREADS: &str =
     "there are no threads or child processes; move background work to [events] in euston.toml";
 
-/// The same for a guest that can run other commands.
+/// For Python in process mode.
+pub(crate) const NO_PROCESSES: &str =
+    "there are no child processes; use threads, or [[workers]] or [events] in euston.toml";
+/// For Node.js, which can run other commands.
 pub(crate) const USE_WORKERS: &str = "there are no parallel threads or child processes; use asynchronous tasks, or [[workers]] or [events] in euston.toml";
 
 /// The code of a project that handles requests.

@@ -25,6 +25,7 @@ pub(super) struct Draft {
     pub(super) env: BTreeMap<String, String>,
     pub(super) needs_handler_mode: bool,
     pub(super) sandboxes: Option<u32>,
+    pub(super) threads: Option<u32>,
     pub(super) release: Option<Vec<String>>,
     /// Commands by name.
     pub(super) workers: BTreeMap<String, Vec<String>>,
@@ -124,6 +125,7 @@ impl Draft {
             sandbox.0 += "mode = \"handler\"   # for spin-sdk\n";
         }
         sandbox.set("workers", self.sandboxes);
+        sandbox.set("threads", self.threads);
         release.set("command", &self.release);
         let mut text = sandbox.under("[sandbox]") + &release.under("[release]");
         for (name, command) in &self.workers {

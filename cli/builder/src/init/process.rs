@@ -10,6 +10,10 @@ use crate::{credentials, python, typescript};
 
 /// The limit of `sandbox.workers`.
 const SANDBOXES_MAX: u32 = 32;
+/// The limit of `sandbox.threads`.
+const THREADS_MAX: u32 = 256;
+/// For a WSGI application without a start command.
+const THREADS_USUAL: u32 = 4;
 
 pub(super) fn take_over(app: &Application<'_>, draft: &mut Draft) -> Started {
     let (tree, launch) = (app.tree, &app.launch);
@@ -77,7 +81,21 @@ pub(super) fn take_over(app: &Application<'_>, draft: &mut Draft) -> Started {
             "{count} workers: a pod has at most {SANDBOXES_MAX}; set `replicas` under [scaling]"
         ));
     }
+    take_threads(app, draft);
     result
+}
+
+fn take_threads(app: &Application<'_>, draft: &mut Draft) {
+    let is_unset =
+        app.launch.starts().next().is_none() && python::detect::is_wsgi(app.tree, app.handler);
+    let count = draft.threads.take().or(is_unset.then_some(THREADS_USUAL));
+    match count.filter(|count| *count > 1 && !draft.needs_handler_mode) {
+        Some(count) if count > THREADS_MAX => {
+            draft.warn(format!("{count} threads: a process has at most {THREADS_MAX}; raise `workers` under [sandbox]"));
+            draft.threads = Some(THREADS_MAX);
+        }
+        count => draft.threads = count,
+    }
 }
 
 /// `first` is the server of the Procfile, if this one is the Dockerfile's.
@@ -94,6 +112,7 @@ fn take_server(
         .iter()
         .for_each(|text| draft.warn(text.clone()));
     draft.sandboxes = draft.sandboxes.or(server.workers);
+    draft.threads = draft.threads.or(server.threads);
     // A port that only stands for `$PORT` is the platform's choice.
     let file = app.tree.text(place.split(':').next().unwrap_or_default());
     let is_fixed = |port: &u16| {

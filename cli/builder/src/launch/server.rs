@@ -11,6 +11,8 @@ pub(crate) struct Server {
     pub(crate) args: Vec<String>,
     /// The number of its processes.
     pub(crate) workers: Option<u32>,
+    /// The number of requests that each of those serves at once.
+    pub(crate) threads: Option<u32>,
     pub(crate) port: Option<u16>,
     /// Those that its options set.
     pub(crate) variables: Vec<(String, String)>,

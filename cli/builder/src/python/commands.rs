@@ -52,6 +52,13 @@ pub(crate) fn in_pod(tree: &Tree, step: &Step) -> Result<Vec<String>, &'static s
         "celery" if step.has_word(&["worker"]) && !has_option(&["-P", "--pool"]) => {
             words.push("--pool=solo".to_owned())
         }
+        "celery"
+            if step
+                .option(&["-P", "--pool"])
+                .is_some_and(|pool| ["prefork", "processes"].contains(&pool)) =>
+        {
+            return Err("its pool forks; use `--pool=threads` or `--pool=solo`");
+        }
         "rq" if step.has_word(&["worker"]) && !has_option(&["-w", "--worker-class"]) => {
             words.push("--worker-class=rq.worker.SimpleWorker".to_owned());
         }

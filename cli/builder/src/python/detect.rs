@@ -3,7 +3,7 @@
 use toml::{Table, Value};
 
 use super::start::{self, SERVERS};
-use crate::handler::{Build, Handler, Limit, NO_WEBSOCKETS, USE_WORKERS, code_warnings};
+use crate::handler::{Build, Handler, Limit, NO_PROCESSES, NO_WEBSOCKETS, code_warnings};
 use crate::launch::Launch;
 use crate::tree::{Tree, depth, extension, file_name, is_comment, is_within, parent};
 use euston_project::Adapter;
@@ -27,11 +27,11 @@ const CONSTRUCTORS: &[(&str, &str)] = &[
 /// Usual names of the entry, best first. Django's ORM is synchronous, so its `wsgi.py` precedes its `asgi.py`.
 const ENTRIES: &[&str] = &["wsgi.py", "main.py", "app.py", "asgi.py", "server.py"];
 
+const CODE_OF_HANDLERS: &[Limit] = &[(&[".websocket(", "WebSocketRoute("], NO_WEBSOCKETS)];
 const CODE: &[Limit] = &[
-    (&[".websocket(", "WebSocketRoute("], NO_WEBSOCKETS),
     (
         &["ProcessPoolExecutor(", "multiprocessing.", "subprocess."],
-        USE_WORKERS,
+        NO_PROCESSES,
     ),
     (
         &[
@@ -97,6 +97,9 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     lists.retain(|(list, _)| is_within(path, parent(list)));
     sources.sort_by_key(|(own, _)| *own != path);
     let mut warnings = code_warnings(CODE, &sources);
+    if needs_handler_mode(tree) {
+        warnings.extend(code_warnings(CODE_OF_HANDLERS, &sources));
+    }
     let kind = sources
         .iter()
         .find_map(|(_, text)| text.lines().find_map(framework));
@@ -126,6 +129,17 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
         },
         warnings,
     })
+}
+
+/// Whether the handler is known to be a WSGI application.
+pub(crate) fn is_wsgi(tree: &Tree, handler: &Handler) -> bool {
+    let has = |part| tree.text(&handler.path).contains(part);
+    match handler.kind {
+        "Flask" | "Bottle" | "Pyramid" => true,
+        "Django" => has("get_wsgi_application("),
+        "Falcon" => has("falcon.App("),
+        _ => false,
+    }
 }
 
 /// Whether the project lists Spin's SDK, whose asynchronous calls process mode lacks.

@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::handler::{Limit, NO_WEBSOCKETS, USE_WORKERS, package_warnings};
+use crate::handler::{Limit, NO_PROCESSES, NO_THREADS, NO_WEBSOCKETS, package_warnings};
 
-const PACKAGES: &[Limit] = &[
+const OF_HANDLERS: &[Limit] = &[
     (
         &["pymongo", "aiosqlite"],
         "this driver needs a parallel thread; use another",
     ),
-    (&["celery", "rq", "dramatiq", "apscheduler"], USE_WORKERS),
+    (&["celery", "rq", "dramatiq", "apscheduler"], NO_THREADS),
     (
         &[
             "channels",
@@ -21,10 +21,17 @@ const PACKAGES: &[Limit] = &[
         NO_WEBSOCKETS,
     ),
 ];
-const NEEDS_HANDLER: Limit = (
-    &["spin-sdk"],
-    "it needs `mode = \"handler\"` under [sandbox]",
-);
+const OF_PROCESSES: &[Limit] = &[
+    (&["dramatiq"], NO_PROCESSES),
+    (
+        &["flask-socketio", "flask-sock"],
+        "only ASGI applications can accept WebSocket connections",
+    ),
+    (
+        &["spin-sdk"],
+        "it needs `mode = \"handler\"` under [sandbox]",
+    ),
+];
 const UNCHECKED: &str = "the packages were not checked";
 
 #[derive(Debug, Default)]
@@ -86,9 +93,11 @@ pub(super) fn interpret(names: &str, messages: &str, succeeded: bool, is_handler
         .filter_map(|line| line.strip_prefix("compile "));
     let compile = Vec::from_iter(compile.map(str::to_owned));
     let names = Vec::from_iter(names.lines().map(str::to_owned));
-    warnings.extend(package_warnings(PACKAGES, &names));
-    if !is_handler {
-        warnings.extend(package_warnings(&[NEEDS_HANDLER], &names));
-    }
+    let limits = if is_handler {
+        OF_HANDLERS
+    } else {
+        OF_PROCESSES
+    };
+    warnings.extend(package_warnings(limits, &names));
     Report { warnings, compile }
 }

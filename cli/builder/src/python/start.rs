@@ -94,6 +94,7 @@ const IMPLIED: &[&str] = &[
 ];
 /// Options that the adapter applies in the command line of gunicorn or uvicorn.
 const KEPT: &[&str] = &["root-path", "lifespan", "chdir", "app-dir", "pythonpath"];
+const WAITRESS_THREADS: u32 = 4;
 const GUNICORN_SETTINGS: &str = "gunicorn.conf.py";
 
 /// A development server is usually the other branch of a condition.
@@ -158,29 +159,42 @@ fn read_options(tree: &Tree, step: &Step, server: &mut Server) {
         ""
     };
     let mut kept = Vec::new();
+    server.threads = (name == "waitress").then_some(WAITRESS_THREADS);
     for (key, value) in &options {
         match key.as_str() {
             "w" | "workers" | "processes" if name != "uwsgi" || key != "w" => match value.parse() {
                 Ok(count) => server.workers = Some(count),
-                Err(_) => server.warnings.push(format!("{place}: the number of workers is not known; set `workers` under [sandbox]")),
+                Err(_) => server.warnings.push(format!(
+                    "{place}: the number of workers is not known; set `workers` under [sandbox]"
+                )),
             },
             "e" | "env" => {
                 let pair = value.split_once('=');
-                server.variables.extend(pair.map(|(name, value)| (name.to_owned(), value.to_owned())));
+                server
+                    .variables
+                    .extend(pair.map(|(name, value)| (name.to_owned(), value.to_owned())));
             }
             "app" => server.targets.push(value.clone()),
             "w" | "module" | "wsgi" | "wsgi-file" => server.targets.push(target(value, call)),
-            "http" | "http-socket" => server.port = server.port.or(value.rsplit(':').next().and_then(|port| port.parse().ok())),
+            "http" | "http-socket" => {
+                server.port = server
+                    .port
+                    .or(value.rsplit(':').next().and_then(|port| port.parse().ok()))
+            }
             "chdir" | "app-dir" | "pythonpath" if step.path(value).as_deref() == Some("") => {}
-"threads" if value == "1" => {}
             key if KEPT.contains(&key) && ["gunicorn", "uvicorn"].contains(&name) => {
                 kept.extend([format!("--{key}"), value.clone()]);
             }
-            "threads" => server.warnings.push(format!(
-                "{place}: the server's threads are not taken over, so a process serves one blocking request at a time; raise `workers` under [sandbox] if requests wait"
-            )),
+            "threads" if ["gunicorn", "uwsgi", "waitress"].contains(&name) => match value.parse() {
+                Ok(count) => server.threads = Some(count),
+                Err(_) => server.warnings.push(format!(
+                    "{place}: the number of threads is not known; set `threads` under [sandbox]"
+                )),
+            },
             "c" | "config" => server.warnings.push(settings_warning(value)),
-            key if IMPLIED.iter().any(|one| key == *one || one.ends_with('-') && key.starts_with(one)) => {}
+            key if IMPLIED
+                .iter()
+                .any(|one| key == *one || one.ends_with('-') && key.starts_with(one)) => {}
             key => lost.push(key.to_owned()),
         }
     }
@@ -228,7 +242,7 @@ fn read_options(tree: &Tree, step: &Step, server: &mut Server) {
 
 fn settings_warning(path: &str) -> String {
     format!(
-        "{}: the server's settings and hooks in it do not apply; set its `workers` under [sandbox]",
+        "{}: the server's settings and hooks in it do not apply; set its `workers` and `threads` under [sandbox]",
         path.escape_debug()
     )
 }

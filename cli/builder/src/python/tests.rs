@@ -62,7 +62,7 @@ fn the_entry_is_the_one_that_the_server_gets() {
 #[test]
 fn the_messages_of_the_resolver_become_warnings() {
     let messages = "Resolving\nwarning: raised\nerror: native: lxml\n  Replace it\n";
-    let names = "flask\nspin-sdk\nujson\ncompile ujson\n";
+    let names = "flask\ncelery\napscheduler\nchannels\naiosqlite\nspin-sdk\nujson\ncompile ujson\n";
     let resolver::Report { warnings, compile } = resolver::interpret(names, messages, false, false);
     assert_eq!(compile, ["ujson"]);
     assert_eq!(warnings[..2], ["raised", "native: lxml\n  Replace it"]);

@@ -167,6 +167,7 @@ pub(crate) mod tests {
             "compile",
             "scripts",
             "mode",
+            "threads",
         ];
         assert_eq!(unset, expected);
         assert_eq!(file.volumes, [("shop-data".to_owned(), "/data".to_owned())]);

@@ -1,9 +1,10 @@
-//! The keys `sandbox.mode` and `sandbox.workers`.
+//! The keys `sandbox.mode`, `sandbox.workers` and `sandbox.threads`.
 
 use crate::content::Adapter;
 use crate::reader::{Invalid, Reader};
 
 const WORKERS_MAX: i64 = 32;
+const THREADS_MAX: i64 = 256;
 
 /// What the adapter of an interpreted language builds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +40,8 @@ pub struct Sandbox {
     pub mode: Option<Mode>,
     /// The number of sandboxes of a resident guest in each pod.
     pub workers: Option<u8>,
+    /// The number of WSGI requests that each of those serves at once. `None` means 1.
+    pub threads: Option<u16>,
 }
 
 impl Sandbox {
@@ -46,6 +49,7 @@ impl Sandbox {
         Ok(Self {
             mode: keys.string("sandbox.mode", Mode::parse)?,
             workers: keys.number("sandbox.workers", 1..=WORKERS_MAX)?,
+            threads: keys.number("sandbox.threads", 1..=THREADS_MAX)?,
         })
     }
 }
@@ -62,6 +66,7 @@ pub(crate) fn check_combinations(
         "requires `mode = \"process\"` under [sandbox]",
     );
     let needs_interpreter = "requires the adapter python or typescript";
+    let needs_server = "has no effect without requests; use `replicas` under [scaling]";
     for (key, applies, why) in [
         ("sandbox.mode", mode.is_some(), needs_interpreter),
         (
@@ -75,11 +80,14 @@ pub(crate) fn check_combinations(
             needs_interpreter,
         ),
         ("sandbox.workers", !is_handler, needs_process),
+        ("sandbox.workers", !is_worker, needs_server),
         (
-            "sandbox.workers",
-            !is_worker,
-            "has no effect without requests; use `replicas` under [scaling]",
+            "sandbox.threads",
+            adapter == Some(Adapter::Python),
+            "requires the adapter python",
         ),
+        ("sandbox.threads", !is_handler, needs_process),
+        ("sandbox.threads", !is_worker, needs_server),
         ("release", !is_handler, needs_process),
         ("workers", !is_handler, needs_process),
         ("worker", !(is_worker && is_handler), needs_process),
@@ -151,6 +159,31 @@ mod tests {
                 "use `replicas`",
             ),
             ("python", "worker = true", "worker: requires `mode"),
+            (
+                "python",
+                "edition = 2\nsandbox.threads = 256",
+                "Some(Process)",
+            ),
+            (
+                "python",
+                "edition = 2\nsandbox.threads = 0",
+                "from 1 to 256",
+            ),
+            (
+                "python",
+                "sandbox.threads = 2",
+                "sandbox.threads: requires `mode",
+            ),
+            (
+                "typescript",
+                "edition = 2\nsandbox.threads = 2",
+                "requires the adapter python",
+            ),
+            (
+                "python",
+                "edition = 2\nworker = true\nsandbox.threads = 2",
+                "use `replicas`",
+            ),
         ] {
             let text = format!("build = {{ adapter = '{adapter}', entry = 'a' }}\n{keys}");
             let found = Settings::parse(&text).map_or_else(

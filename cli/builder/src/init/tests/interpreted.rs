@@ -92,7 +92,7 @@ fn one_command_becomes_the_release_command_and_the_others_are_named() {
 fn the_options_of_a_server_become_settings_or_warnings() {
     #[rustfmt::skip]
     let cases: &[(&str, &str, &[&str])] = &[
-        ("web: gunicorn -w4 --threads 8 -b :$PORT --log-file - a", "None Some(4) [] []", &["threads"]),
+        ("web: gunicorn -w4 --threads 8 -b :$PORT --log-file - a", "None Some(4) [] []", &[]),
         ("web: gunicorn --workers=99 -t 5 -e A=1 -b 0.0.0.0:5000 a", r#"Some(5000) Some(32) [] [("A", "1")]"#, &["taken over: t.", "at most 32"]),
         ("web: gunicorn -c conf.py a", "None None [] []", &["conf.py"]),
         ("web: uvicorn a:b --root-path=/api", r#"None None ["uvicorn", "a:b", "--root-path", "/api"] []"#, &[]),
@@ -109,6 +109,27 @@ fn the_options_of_a_server_become_settings_or_warnings() {
         assert_eq!(found, *expected, "{text}");
         assert_named(&warnings, named);
     }
+}
+
+#[test]
+fn a_wsgi_application_keeps_its_threads() {
+    #[rustfmt::skip]
+    let cases: &[(&str, Option<u16>, &[&str])] = &[
+        ("", Some(4), &[]),
+        ("web: gunicorn a", None, &[]),
+        ("web: gunicorn --threads 8 a", Some(8), &[]),
+        ("web: gunicorn --threads $N a", None, &["number of threads"]),
+        ("web: uwsgi --module a --threads 999", Some(256), &["at most 256"]),
+        ("web: waitress-serve a:b", Some(4), &[]),
+        ("web: waitress-serve --threads=6 a:b", Some(6), &[]),
+        ("web: gunicorn a\njobs: celery worker -P prefork", None, &["its pool forks"]),
+    ];
+    for (text, expected, named) in cases {
+        let (file, warnings) = with(PYTHON, &[text]);
+        assert_eq!(file.sandbox.threads, *expected, "{text}");
+        assert_named(&warnings, named);
+    }
+    assert_eq!(settings(&[("main.py", FASTAPI)]).0.sandbox.threads, None);
 }
 
 #[test]

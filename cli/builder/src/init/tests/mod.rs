@@ -404,6 +404,13 @@ fn what_cannot_work_is_named_with_its_place() {
         ],
         &[],
     );
+    check_warnings(
+        &[
+            ("main.py", &format!("{FASTAPI}@app.websocket('/')")),
+            ("requirements.txt", "spin-sdk"),
+        ],
+        &["main.py:3: applications cannot accept WebSocket"],
+    );
     let code =
         format!("{FASTAPI}# sqlite3.connect(a)\nsqlite3.connect('a.db')\n@app.websocket('/')");
     check_warnings(
@@ -414,7 +421,6 @@ fn what_cannot_work_is_named_with_its_place() {
             ("a.db", ""),
         ],
         &[
-            "main.py:5: applications cannot accept WebSocket",
             "main.py:4: a SQLite file",
             ".env: it is not",
             "a.db: it is not",

@@ -50,21 +50,25 @@ pub(crate) fn grace_period(
     (period > GRACE_PERIOD_DEFAULT).then_some(period)
 }
 
-/// The autoscaler's target. Sandbox workers are for blocking applications, which run one request in each.
+/// The autoscaler's target. A blocking application runs one request in each thread of each sandbox worker.
 pub(crate) fn requests_per_pod(settings: &Settings) -> Option<i32> {
     let workers = settings.sandbox.workers.map(i32::from);
+    let threads = settings.sandbox.threads.map(i32::from);
+    let capacity = workers
+        .or(threads)
+        .map(|_| workers.unwrap_or(1) * threads.unwrap_or(1));
     let limit = settings
         .limits
         .requests_at_once
         .and_then(|limit| i32::try_from(limit).ok());
     let limit = limit.filter(|limit| {
         settings.defaults.target_follows_limit
-            && *limit < workers.unwrap_or(REQUESTS_PER_POD_DEFAULT)
+            && *limit < capacity.unwrap_or(REQUESTS_PER_POD_DEFAULT)
     });
     settings
         .scaling
         .requests_per_pod
-        .or(settings.scaling.max.and(limit.or(workers)))
+        .or(settings.scaling.max.and(limit.or(capacity)))
 }
 
 #[cfg(test)]

@@ -52,7 +52,7 @@ pub(crate) fn warnings(settings: &Settings) -> Vec<String> {
         && settings.scaling.max > Some(1)
         && requests_per_pod(settings).is_none()
     {
-        all.push("the default of scaling.requests-per-pod suits only asynchronous code; set it, or sandbox.workers for a blocking application".to_owned());
+        all.push("the default of scaling.requests-per-pod suits only asynchronous code; set it, or sandbox.threads or sandbox.workers for a blocking application".to_owned());
     }
     all
 }
@@ -92,6 +92,18 @@ mod tests {
                 "workers = 4",
                 &["replicas and"],
                 Some(4),
+            ),
+            (
+                "to-zero = '9s', min = 1, max = 3",
+                "threads = 8",
+                &["replicas share"],
+                Some(8),
+            ),
+            (
+                "to-zero = '9s', min = 1, max = 3",
+                "workers = 2, threads = 8",
+                &["replicas and"],
+                Some(16),
             ),
             (
                 "to-zero = '9s', max = 3, requests-per-pod = 9",
