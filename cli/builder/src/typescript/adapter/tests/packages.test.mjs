@@ -124,6 +124,20 @@ for (const release of RELEASES) {
   });
 }
 
+for (const release of RELEASES.filter((one) => one.startsWith("pnpm"))) {
+  test(`${release} copies an edited \`file:\` dependency again`, async () => {
+    const project = new Project({ "package.json": { packageManager: release, dependencies: { own: "file:own" } }, "own/package.json": { name: "own", version: "1.0.0" } });
+    project.write({ "pnpm-workspace.yaml": "pmOnFail: ignore\n" });
+    await project.succeed("pnpm install", { PATH: pathWith(release) });
+    for (const text of ["a", "b"]) {
+      await project.succeed("rm -f own/index.js");
+      project.write({ "own/index.js": `module.exports = "${text}";` });
+      await project.succeed(prepare(), following());
+      assert.equal((await project.succeed(`node -p 'require("own")'`)).said, `${text}\n`);
+    }
+  });
+}
+
 test("a changed patch applies to new packages, and an edit runs the project's scripts again", async () => {
   const patch = (text) => ({ "patch.js": `require("fs").appendFileSync(require.resolve("plain"), 'module.exports += "${text}";')` });
   const project = new Project({ "package.json": { dependencies: { plain: "1.0.0" }, scripts: { postinstall: "node patch.js", ...logging("top", "prepare") } }, ...patch("a") });

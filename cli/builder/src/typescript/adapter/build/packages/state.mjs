@@ -3,7 +3,7 @@
 import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { digest, readIfPresent } from "../install.mjs";
-import { LOCKS } from "./workspace.mjs";
+import { dependenciesOf, LOCKS } from "./workspace.mjs";
 
 /** @typedef {import("./workspace.mjs").Workspace} Workspace */
 /**
@@ -45,11 +45,18 @@ function contentsDigest(paths) {
   return digest(...paths.filter((path) => existsSync(path) && statSync(path).isFile()).flatMap((path) => [path, readFileSync(path)]));
 }
 
+/** The files of the `file:` dependencies, which pnpm copies. @param {import("./workspace.mjs").Package} one */
+function localFiles(one) {
+  const paths = Object.values(dependenciesOf(one)).filter((range) => String(range).startsWith("file:"));
+  return paths.flatMap((range) => filesBelow(join(one.directory, range.slice("file:".length))));
+}
+
 /** Changes if the manager would install something else, or has run since. @param {Workspace} workspace */
 export function inputsDigest({ root, packages }) {
   const files = [...packages.map(({ directory }) => join(directory, "package.json")), ...[...Object.keys(LOCKS), ...SETTINGS].map((name) => join(root, name)), ...filesBelow(join(root, ".yarn/patches"))];
   const times = RECORDS.map((name) => String(statSync(join(root, "node_modules", name), { throwIfNoEntry: false })?.mtimeMs));
-  return digest(contentsDigest(files), ...times, process.platform, process.arch);
+  const copied = existsSync(join(root, "node_modules/.pnpm")) ? packages.flatMap(localFiles) : [];
+  return digest(contentsDigest([...files, ...copied]), ...times, process.platform, process.arch);
 }
 
 /** Changes if scripts would edit the dependencies differently: with a script, a file that it names, or a patch. @param {Workspace} workspace @param {string[]} listed */
