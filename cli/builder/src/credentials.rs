@@ -87,6 +87,19 @@ pub(crate) fn is_credential(name: &str, value: &str) -> bool {
             .iter()
             .any(|key| value.to_lowercase().contains(key))
         || PREFIXES.iter().any(|prefix| value.starts_with(prefix))
+        || is_secret_webhook(&name, value)
+}
+
+/// The path or the query of such a URL authorizes its caller.
+fn is_secret_webhook(name: &str, value: &str) -> bool {
+    let rest = value
+        .split_once("://")
+        .and_then(|(_, rest)| rest.split_once('/'));
+    let is_random = |part: &str| {
+        part.len() >= 16 && part.contains(|c: char| c.is_ascii_digit() || c.is_ascii_uppercase())
+    };
+    (name.contains("hook") || value.contains("hook") || value.contains("api.telegram.org/bot"))
+        && rest.is_some_and(|(_, path)| path.split(['/', '?', '&', '=']).any(is_random))
 }
 
 /// The words of a command, with a placeholder for each credential.
@@ -149,6 +162,21 @@ mod tests {
             ("DATABASE", "host=a password=b", true),
             ("STRIPE", "sk_live_a", true),
             ("DATABASE_URL", "postgres://a@c:5432/d", false),
+            (
+                "ALERTS",
+                "https://hooks.example.com/services/T0/B0/abcdefgh12345678",
+                true,
+            ),
+            (
+                "WEBHOOK_URL",
+                "https://example.com/api/1/abcdefgh-ABCDEFGH",
+                true,
+            ),
+            (
+                "WEBHOOK_URL",
+                "https://example.com/payment-notifications",
+                false,
+            ),
             ("DB_PASSWORD", "", false),
             ("PASSWORD_FILE", "/run/a", false),
             ("TOKEN_TTL", "60", false),

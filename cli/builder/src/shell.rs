@@ -30,13 +30,14 @@ pub(crate) struct Command {
     /// Whether its result is the condition of an `if`.
     pub(crate) is_condition: bool,
     pub(crate) is_background: bool,
+    pub(crate) is_in_loop: bool,
 }
 
 /// Loops count as running once, because start scripts use them to retry. A function counts as conditional where it is defined.
 pub(crate) fn commands(script: &str) -> Vec<Command> {
     let script = script.replace("\r\n", "\n").replace(EXPANDS, "");
     let (mut commands, functions) = Splitter::split(&script);
-    let mut depth = 0_usize;
+    let (mut depth, mut loops) = (0_usize, 0_usize);
     for command in &mut commands {
         let mut keywords = 0;
         for word in &command.words {
@@ -48,7 +49,9 @@ pub(crate) fn commands(script: &str) -> Vec<Command> {
                     keywords = command.words.len();
                     break;
                 }
-                "then" | "else" | "elif" | "while" | "until" | "do" | "done" | "!" => {}
+                "then" | "else" | "elif" | "while" | "until" | "!" => {}
+                "do" => loops += 1,
+                "done" => loops = loops.saturating_sub(1),
                 _ => break,
             }
             command.is_condition |= matches!(word.as_str(), "if" | "elif");
@@ -56,6 +59,7 @@ pub(crate) fn commands(script: &str) -> Vec<Command> {
         }
         command.words.drain(..keywords);
         command.is_conditional |= depth > 0;
+        command.is_in_loop = loops > 0;
     }
     commands.retain(|one| {
         one.words

@@ -7,18 +7,10 @@ use super::draft::Draft;
 use super::variables;
 use crate::credentials::{hidden, line, list};
 use crate::handler::Build;
-use crate::launch::{Migration, Step};
-use crate::tree::file_name;
+use crate::launch::{Migration, Step, is_worker_name};
+use crate::tree::{file_name, join};
 use crate::{python, typescript};
 
-/// Parts of the words of a command that migrates a database.
-const MIGRATES: &[&str] = &[
-    "migrate",
-    "migration:run",
-    "migration:up",
-    "upgrade",
-    "apply",
-];
 const NO_HANDLER: &str = "a handler has no other commands";
 /// The limit of `[[workers]]`.
 const WORKERS_MAX: usize = 32;
@@ -33,21 +25,24 @@ pub(super) fn take_over(app: &Application<'_>, started: &Started, draft: &mut Dr
             .chain(started.others.iter().filter(is_needed)),
     );
     // There is one release command. Of the commands before the server only a migration qualifies, since others may write local files.
-    let migrations = steps.iter().copied().filter(|step| migrates(step));
+    let mut migrations = Vec::from_iter(steps.iter().copied().filter(|step| step.migrates()));
+    migrations.sort_by_key(|step| step.is_conditional);
     let usable = |step: &Step| {
         Some((
             in_pod(app, step, draft).ok()?,
             step.is_conditional.then(|| step.place.clone()),
         ))
     };
-    let chosen = migrations.clone().chain(declared).find_map(usable);
+    let chosen = migrations
+        .iter()
+        .copied()
+        .chain(declared.filter(|step| step.suits_release()))
+        .find_map(usable);
     if let Some((words, condition)) = chosen {
         draft.warnings.extend(condition.map(|place| format!("{place}: `{}` has a condition, but runs before every release; remove [release] if it must not", line(&words))));
         draft.release = Some(words);
     }
-    if migrations.count() == 0 {
-        add_usual_migration(app, draft);
-    }
+    let has_migration = !migrations.is_empty() || add_usual_migration(app, draft);
     for (name, steps) in &app.launch.workers {
         add_worker(app, name, steps, draft);
     }
@@ -65,6 +60,9 @@ pub(super) fn take_over(app: &Application<'_>, started: &Started, draft: &mut Dr
     if app.adapter == Adapter::Python {
         name_flask_application(app, draft);
     }
+    if app.adapter == Adapter::Typescript {
+        name_package_scripts(app, started, has_migration, draft);
+    }
 }
 
 /// Its last word before the options, such as `worker` in `celery worker -l info`.
@@ -79,20 +77,8 @@ fn background_name(step: &Step) -> String {
     word.split('.').next().unwrap_or_default().to_owned()
 }
 
-fn migrates(step: &Step) -> bool {
-    let words = Vec::from_iter(
-        step.words
-            .iter()
-            .filter(|word| !word.contains('='))
-            .map(|word| file_name(word)),
-    );
-    !step.is_background
-        && words
-            .iter()
-            .any(|word| MIGRATES.iter().any(|part| word.contains(part)))
-}
-
-fn add_usual_migration(app: &Application<'_>, draft: &mut Draft) {
+/// Returns whether the project has a known tool.
+fn add_usual_migration(app: &Application<'_>, draft: &mut Draft) -> bool {
     let (tree, code) = (app.tree, &app.handler.path);
     let migration = match app.adapter {
         Adapter::Python => python::commands::migration(tree, code),
@@ -105,7 +91,7 @@ fn add_usual_migration(app: &Application<'_>, draft: &mut Draft) {
         obstacle,
     }) = migration
     else {
-        return;
+        return false;
     };
     let taken = draft.release.is_some().then_some(
         "there is one release command; run it with `euston app run`, or call both from one script",
@@ -121,6 +107,68 @@ fn add_usual_migration(app: &Application<'_>, draft: &mut Draft) {
             line(&words)
         )),
         None => draft.release = Some(words),
+    }
+    true
+}
+
+/// Names the scripts for migrations and workers that nothing starts, since a platform's settings may have done that.
+fn name_package_scripts(
+    app: &Application<'_>,
+    started: &Started,
+    has_migration: bool,
+    draft: &mut Draft,
+) {
+    let (tree, launch) = (app.tree, &app.launch);
+    let workers = launch.workers.iter().flat_map(|(_, steps)| steps);
+    let known = Vec::from_iter(
+        started
+            .servers
+            .iter()
+            .chain(&started.others)
+            .chain(&launch.release)
+            .chain(workers),
+    );
+    for (directory, name) in typescript::commands::release_scripts(tree, &app.handler.path) {
+        let is_worker = name.contains("worker");
+        let is_migration = match has_migration {
+            true => ["migrate", "db:migrate"].contains(&name.as_str()),
+            false => name.contains("migrat"),
+        };
+        if !is_worker && !is_migration {
+            continue;
+        }
+        let steps = launch.package_script(tree, directory, &name);
+        let Some(last) = steps
+            .last()
+            .filter(|_| is_worker || steps.iter().all(Step::suits_release))
+        else {
+            continue;
+        };
+        let words = in_pod(app, last, draft);
+        let is_known = known.iter().any(|step| step.words == last.words)
+            || words.as_ref().is_ok_and(|words| draft.runs(words))
+            || draft
+                .warnings
+                .iter()
+                .any(|text| text.contains(&format!("`{}`", line(&last.words))));
+        let table = if is_worker {
+            "and a `name` under [[workers]]"
+        } else {
+            "under [release]"
+        };
+        let advice = match words {
+            _ if is_known => continue,
+            Ok(words) if steps.len() == 1 => format!(
+                "; if the service needs it, add `command = {}` {table}",
+                list(&words)
+            ),
+            Ok(_) => format!("; if the service needs it, add a `command` {table}"),
+            Err(reason) => format!(", because {reason}"),
+        };
+        draft.warn(format!(
+            "{}: its `{name}` script does not run{advice}",
+            join(directory, "package.json")
+        ));
     }
 }
 
@@ -154,18 +202,19 @@ fn in_pod(app: &Application<'_>, step: &Step, draft: &Draft) -> Result<Vec<Strin
     for (name, variable) in step.variables.iter() {
         let value = variable.value.as_deref();
         let is_shared = app.launch.variables.get(name) == Some(variable)
-            || draft
-                .env
-                .get(name)
-                .or(draft.image.env.get(name))
-                .map(String::as_str)
-                == value
+            || value.is_some()
+                && draft
+                    .env
+                    .get(name)
+                    .or(draft.image.env.get(name))
+                    .map(String::as_str)
+                    == value
             || name == "PORT";
         // The server's own variables have been taken over or named.
         let is_servers = draft
-            .warnings
-            .iter()
-            .any(|text| text.starts_with(&format!("{}: {name} ", variable.place)));
+            .server_variables
+            .get(name)
+            .is_some_and(|own| own == variable);
         match value.filter(|_| app.adapter == Adapter::Typescript) {
             _ if is_shared || is_servers || variables::is_unneeded(name, value) => {}
             Some(value) => assignments.push(format!("{name}={value}")),
@@ -198,9 +247,14 @@ fn add_worker(app: &Application<'_>, name: &str, steps: &[Step], draft: &mut Dra
         && !draft.workers.contains_key(&label)
         && draft.workers.len() < WORKERS_MAX;
     // Platforms start such a process only on request, and a worker would repeat it for ever.
-    let is_task = migrates(last)
+    let is_task = last.concerns_migrations()
+        || last.reverts()
         || ["console", "shell", "seed", "test", "dev", "postdeploy"].contains(&&*label);
+    let is_server = app.adapter == Adapter::Typescript
+        && !is_worker_name(&label)
+        && typescript::start::is_other_server(app.tree, last, app.handler);
     let words = in_pod(app, last, draft).and_then(|words| match (is_task, is_free) {
+        _ if is_server => Err("a project has one server".to_owned()),
         (true, _) => Err("it seems to run only once; use `euston app run`".to_owned()),
         (_, false) => Err("a worker needs another name".to_owned()),
         _ => Ok(words),
@@ -214,6 +268,11 @@ fn add_worker(app: &Application<'_>, name: &str, steps: &[Step], draft: &mut Dra
                 .filter(|count| *count != "1" && !app.adapter.builds_command())
             {
                 draft.warn(format!("{place}: a worker is one process; for {count:?} of them, set `replicas` under [[workers]]"));
+            }
+            match last.copies.filter(|count| i32::try_from(*count).is_ok()) {
+                Some(1) => {}
+                Some(count) => { draft.replicas.insert(label.clone(), count); }
+                None => draft.warn(format!("{place}: the number of these processes is not known; set `replicas` of {label} under [[workers]]")),
             }
             draft.workers.insert(label, words);
         }
@@ -230,16 +289,15 @@ fn name_unless_taken(app: &Application<'_>, step: &Step, draft: &mut Draft) {
         return;
     }
     let advice = match in_pod(app, step, draft) {
-        Ok(words)
-            if draft
-                .release
-                .iter()
-                .chain(draft.workers.values())
-                .any(|own| *own == words) =>
-        {
-            return;
+        _ if ["export", "declare", "typeset"].contains(&step.program()) => {
+            "; set its variables under [env], or name their file in `env-files`".to_owned()
         }
-        Ok(words) if step.is_background => format!(
+        Ok(words) if draft.runs(&words) => return,
+        Ok(words) if !step.is_background && !step.suits_release() => format!(
+            "; when you need it, run `euston app run -- {}`",
+            line(&words)
+        ),
+        Ok(words) if step.is_background || step.is_named_worker() => format!(
             "; to keep it running, add `command = {}` and a `name` under [[workers]]",
             list(&words)
         ),
@@ -251,7 +309,7 @@ fn name_unless_taken(app: &Application<'_>, step: &Step, draft: &mut Draft) {
             ", because there is one release command; run it with `euston app run -- {}`",
             line(&words)
         ),
-        Err(reason) if migrates(step) => format!(
+        Err(reason) if step.migrates() => format!(
             ", because {reason}. Migrate the database before you deploy, or set `command` under [release]"
         ),
         Err(reason) => format!(", because {reason}"),

@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::handler::{Build, Handler};
+use crate::launch::Variables;
 use crate::site::Site;
 
 #[derive(Debug, Default)]
@@ -23,12 +24,16 @@ pub(super) struct Draft {
     /// Sources by their destinations.
     pub(super) files: BTreeMap<String, String>,
     pub(super) env: BTreeMap<String, String>,
+    /// All of the server's variables, each of which is taken over or named.
+    pub(super) server_variables: Variables,
     pub(super) needs_handler_mode: bool,
     pub(super) sandboxes: Option<u32>,
     pub(super) threads: Option<u32>,
     pub(super) release: Option<Vec<String>>,
     /// Commands by name.
     pub(super) workers: BTreeMap<String, Vec<String>>,
+    /// By a worker's name, unless it has one.
+    pub(super) replicas: BTreeMap<String, u32>,
     /// What will not work, and what to change.
     pub(super) warnings: Vec<String>,
 }
@@ -39,6 +44,14 @@ impl Draft {
         if !self.warnings.contains(&text) {
             self.warnings.push(text);
         }
+    }
+
+    /// Whether the release command or a worker has these words.
+    pub(super) fn runs(&self, words: &[String]) -> bool {
+        self.release
+            .iter()
+            .chain(self.workers.values())
+            .any(|own| own == words)
     }
 
     /// A project with neither a handler nor a site has only the keys at the top.
@@ -132,6 +145,7 @@ impl Draft {
             let mut worker = Table::default();
             worker.set("name", name);
             worker.set("command", command);
+            worker.set("replicas", self.replicas.get(name));
             text += &worker.under("[[workers]]");
         }
         text

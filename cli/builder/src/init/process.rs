@@ -19,7 +19,8 @@ pub(super) fn take_over(app: &Application<'_>, draft: &mut Draft) -> Started {
     let (tree, launch) = (app.tree, &app.launch);
     let find = |steps: &[Step]| match app.adapter {
         Adapter::Python => python::start::server(tree, steps),
-        _ => typescript::start::server(tree, steps),
+        _ => typescript::start::server(tree, steps)
+            .filter(|server| !typescript::start::is_other_task(tree, server, app.handler)),
     };
     let package = started(tree, app.handler).map(|(_, start)| start);
     let mut starts = Vec::from_iter(launch.starts());
@@ -33,12 +34,23 @@ pub(super) fn take_over(app: &Application<'_>, draft: &mut Draft) -> Started {
         let mut steps = steps.to_vec();
         if let Some(server) = find(&steps) {
             let step = steps.remove(server.index);
+            // The last command keeps the container running.
+            let is_worker = |last: &&mut Step| step.is_background && last.is_named_worker();
+            if let Some(last) = steps[server.index..].last_mut().filter(is_worker) {
+                last.is_background = true;
+            }
             take_server(app, &step, &server, first.as_ref(), draft);
             first.get_or_insert(server);
             result.servers.push(step);
         } else if let Some(step) = steps.pop() {
             let line = credentials::line(&step.words);
             draft.warn(format!("{}: `{line}` is not a known server, and does not run; check `entry`, [release] and [[workers]]", step.place));
+            if step.is_named_worker() && !step.variables.is_empty() {
+                draft.warn(format!(
+                    "{}: [env] has the variables of this command; check that they suit the server",
+                    step.place
+                ));
+            }
             result.servers.push(step);
         }
         // A development server is the other branch of a condition.
@@ -112,6 +124,9 @@ fn take_server(
         .iter()
         .for_each(|text| draft.warn(text.clone()));
     draft.sandboxes = draft.sandboxes.or(server.workers);
+    if step.copies != Some(1) {
+        draft.warn(format!("{place}: it starts the server several times; check `workers` under [sandbox], and `port`"));
+    }
     draft.threads = draft.threads.or(server.threads);
     // A port that only stands for `$PORT` is the platform's choice.
     let file = app.tree.text(place.split(':').next().unwrap_or_default());

@@ -480,6 +480,11 @@ fn name_python_packages(app: &Application<'_>, step: &Step, draft: &mut Draft) {
             );
         }
     }
+    missing.extend(
+        python::commands::poetry_groups(tree, step)
+            .iter()
+            .map(|name| format!("the group {name}")),
+    );
     if !missing.is_empty() {
         let list =
             if tree.has("requirements.txt") && !tree.has("uv.lock") && !tree.has("poetry.lock")

@@ -8,6 +8,7 @@ use super::application::{Application, Started};
 use super::draft::Draft;
 use crate::credentials::is_credential;
 use crate::launch::{Variable, Variables};
+use crate::python;
 
 /// The variables that only an image's tools need. A name that ends with `_` is a prefix.
 const OF_TOOLS: &[&str] = &[
@@ -74,10 +75,25 @@ pub(super) fn take_over(app: &Application<'_>, started: &Started, draft: &mut Dr
             .filter(|(name, one)| app.launch.variables.get(*name) != Some(one));
         all.extend(own.map(|(name, one)| (name.clone(), one.clone())));
     }
+    draft.server_variables.clone_from(&all);
+    all.retain(|name, one| {
+        let is_unset = !started.servers.is_empty() && started.servers.iter().all(|step| !step.variables.contains_key(name));
+        if is_unset && !is_unneeded(name, one.value.as_deref()) {
+            draft.warn(format!("{}: {} is left out, because the start script unsets it; if a command needs it, set it under [env]", one.place, name.escape_debug()));
+        }
+        !is_unset
+    });
     if !app.adapter.builds_command() {
         // These have become settings.
+        let is_option = |name: &str| {
+            started
+                .servers
+                .iter()
+                .any(|step| python::start::is_option_variable(step, name))
+        };
         all.retain(|name, one| {
-            one.value.is_none() || !["PORT", "WEB_CONCURRENCY"].contains(&name.as_str())
+            one.value.is_none()
+                || !(["PORT", "WEB_CONCURRENCY"].contains(&name.as_str()) || is_option(name))
         });
     }
     let mut unknown = BTreeMap::<&str, Vec<&str>>::new();

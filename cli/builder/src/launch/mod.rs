@@ -5,9 +5,11 @@
 mod managers;
 mod paths;
 mod procfile;
+mod purpose;
 mod script;
 mod server;
 mod step;
+mod workspaces;
 mod wrappers;
 
 use std::path::Path;
@@ -17,6 +19,7 @@ use euston_project::Adapter;
 
 pub(crate) use self::managers::{ini_entries, is_uwsgi_command};
 use self::paths::Paths;
+pub(crate) use self::purpose::is_worker_name;
 use self::script::Shell;
 pub(crate) use self::server::{Migration, Server};
 pub(crate) use self::step::{Step, Variable, Variables};
@@ -136,15 +139,20 @@ impl Launch {
         built.chain(started).cloned().collect()
     }
 
-    /// As [`Self::project_path`], but only in the working directory or above it, where an interpreter's image has the project.
+    /// As [`Self::project_path`], but only in the copied directory that contains the working directory, or above it, where an interpreter's image has the project.
     pub(crate) fn moved_path(&self, path: &str) -> Option<String> {
         let config = self.image.as_ref().map(|image| &image.file.config);
         let Some(directory) = config.and_then(|config| config.working_dir.as_deref()) else {
             let inner = Path::new(path).strip_prefix(paths::BUILDPACK_ROOT).ok()?;
             return Some(inner.to_str()?.to_owned()).filter(|_| self.image.is_none());
         };
+        let above = Path::new(directory).ancestors().filter_map(Path::to_str);
+        let root = above
+            .take_while(|one| *one != "/" && self.project_path(one).is_some())
+            .last()
+            .unwrap_or(directory);
         self.project_path(path)
-            .filter(|_| path != "/" && (is_within(path, directory) || is_within(directory, path)))
+            .filter(|_| path != "/" && (is_within(path, root) || is_within(root, path)))
     }
 
     /// The project's file or directory that the image has at an absolute path.

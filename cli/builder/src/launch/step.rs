@@ -32,7 +32,9 @@ pub(crate) struct Step {
     pub(crate) needs_shell: bool,
     pub(crate) is_conditional: bool,
     pub(crate) is_background: bool,
-    /// The script of a `package.json` that it is part of.
+    /// How many of it run at once, if that is known.
+    pub(crate) copies: Option<u32>,
+    /// The script of a `package.json` that it is part of, unless that got further arguments.
     pub(crate) script: Option<String>,
     /// Its working directory in the image, if that is known.
     pub(super) working_dir: Option<String>,

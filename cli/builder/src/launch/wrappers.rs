@@ -5,15 +5,18 @@ use crate::tree::file_name;
 /// Commands of a shell, and those that only print, wait, or set what a sandbox lacks, such as owners.
 const WITHOUT_EFFECT: &[&str] = &[
     ":", "[", "[[", "test", "true", "false", "set", "shopt", "shift", "unset", "readonly", "local",
-    "declare", "trap", "wait", "exit", "return", "break", "continue", "read", "command", "which",
-    "type", "echo", "printf", "cat", "ls", "pwd", "date", "id", "whoami", "printenv", "sleep",
-    "umask", "ulimit", "chown", "chgrp", "chmod", "useradd", "adduser", "usermod", "groupadd",
-    "addgroup", "groupmod", "getent", "setcap", "kill",
+    "trap", "wait", "exit", "return", "break", "continue", "read", "command", "which", "type",
+    "echo", "printf", "cat", "ls", "pwd", "date", "id", "whoami", "printenv", "sleep", "umask",
+    "ulimit", "chown", "chgrp", "chmod", "useradd", "adduser", "usermod", "groupadd", "addgroup",
+    "groupmod", "getent", "setcap", "kill",
 ];
 
 pub(super) fn has_no_effect(words: &[String]) -> bool {
     let is_query = matches!(words, [_, option] if ["--version", "-V"].contains(&option.as_str()));
-    is_query || WITHOUT_EFFECT.contains(&file_name(&words[0]))
+    let exports = words
+        .iter()
+        .any(|word| word.starts_with('-') && word.contains('x'));
+    is_query || words[0] == "declare" && !exports || WITHOUT_EFFECT.contains(&file_name(&words[0]))
 }
 
 /// The number of words before the command that a wrapper runs. An unknown option with a separate value leaves a command that is not recognised.

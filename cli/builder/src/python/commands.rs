@@ -1,5 +1,7 @@
 //! The commands that the Python adapter runs beside the server, and the one that migrates a project's database.
 
+use std::collections::BTreeSet;
+
 use super::start::{is_server, program};
 use crate::launch::{Migration, Step};
 use crate::tree::{Tree, extension, file_name, is_within, join, parent};
@@ -92,6 +94,41 @@ pub(crate) fn is_listed(tree: &Tree, package: &str) -> bool {
     });
     let package = normal(package);
     names.any(|name| name.len() == package.len() && normal(name) == package)
+}
+
+/// The groups other than `dev` that a step installs with Poetry, without those that its `--with` adds.
+pub(crate) fn poetry_groups(tree: &Tree, step: &Step) -> Vec<String> {
+    if program(step) != "poetry"
+        || !step.has_word(&["install", "sync"])
+        || step.has_word(&["--only-root"])
+    {
+        return Vec::new();
+    }
+    let words = Vec::from_iter(step.words.iter().flat_map(|word| word.split('=')));
+    let values = |option: &str| {
+        let pairs = words.windows(2).filter(|pair| pair[0] == option);
+        Vec::from_iter(pairs.flat_map(|pair| pair[1].split(',')))
+    };
+    let (only, without) = (values("--only"), values("--without"));
+    let root = tree
+        .text("pyproject.toml")
+        .parse::<toml::Table>()
+        .unwrap_or_default();
+    let groups = root
+        .get("tool")
+        .and_then(|tool| tool.get("poetry")?.get("group"));
+    let is_optional =
+        |name: &str| groups.and_then(|all| all.get(name)?.get("optional")?.as_bool()) == Some(true);
+    let tables = [groups, root.get("dependency-groups")]
+        .into_iter()
+        .filter_map(|one| one?.as_table());
+    let mut names = BTreeSet::from_iter(tables.flat_map(|table| table.keys()).map(String::as_str));
+    names.retain(|name| match only[..] {
+        _ if ["dev", "main"].contains(name) || without.contains(name) => false,
+        [] => !is_optional(name),
+        _ => only.contains(name),
+    });
+    names.into_iter().map(str::to_owned).collect()
 }
 
 /// `code` is the file of the application.

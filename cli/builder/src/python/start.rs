@@ -1,6 +1,7 @@
 //! Finds the server among the commands that start a Python application, and reads its options.
 
 use crate::launch::{Server, Step, ini_entries, is_uwsgi_command};
+use crate::shell;
 use crate::tree::{Tree, extension, file_name, join};
 
 /// Servers whose argument is `MODULE[:ATTRIBUTE]`, by the names of their modules.
@@ -131,12 +132,63 @@ pub(crate) fn server(tree: &Tree, steps: &[Step]) -> Option<Server> {
             crate::credentials::list(&words)
         ));
     }
+    let directory = step.directory().unwrap_or_default();
+    if !directory.is_empty() && step.option(&["--chdir"]).is_none() {
+        let words = [
+            "gunicorn",
+            server
+                .targets
+                .first()
+                .filter(|one| one.contains(':'))
+                .map_or("MODULE:ATTRIBUTE", String::as_str),
+            "--chdir",
+            &directory,
+        ];
+        server.warnings.push(format!(
+            "{}: the server starts in {directory:?}, but a pod starts at the top of the project; if the code uses relative paths, set `args = {}`",
+            step.place,
+            crate::credentials::list(&words.map(str::to_owned))
+        ));
+    }
     Some(server)
+}
+
+/// Whether a variable holds options of the step's server that [`server`] reads.
+pub(crate) fn is_option_variable(step: &Step, name: &str) -> bool {
+    match program(step) {
+        "gunicorn" => name == "GUNICORN_CMD_ARGS",
+        "uvicorn" => {
+            name.starts_with("UVICORN_") && !["UVICORN_APP", "UVICORN_FACTORY"].contains(&name)
+        }
+        _ => false,
+    }
+}
+
+fn options_in_variables(step: &Step) -> Vec<(String, String)> {
+    let mut options = Vec::new();
+    for (name, variable) in step.variables.iter() {
+        let Some(value) = variable
+            .value
+            .as_ref()
+            .filter(|_| is_option_variable(step, name))
+        else {
+            continue;
+        };
+        if let Some(key) = name.strip_prefix("UVICORN_") {
+            options.push((key.to_lowercase().replace('_', "-"), value.clone()));
+        } else if let Some(command) = shell::commands(&format!("gunicorn {value}")).first() {
+            let words = Vec::from_iter(command.words.iter().map(|word| shell::written(word)));
+            options.extend(split(&words, "gunicorn").0);
+        }
+    }
+    options
 }
 
 fn read_options(tree: &Tree, step: &Step, server: &mut Server) {
     let (place, name) = (&step.place, program(step));
-    let (mut options, operands) = split(&step.local_words(tree), name);
+    let (own, operands) = split(&step.local_words(tree), name);
+    // The command line takes precedence.
+    let mut options = [options_in_variables(step), own].concat();
     let mut lost = Vec::new();
     if name == "uwsgi" {
         let files = options
@@ -158,6 +210,9 @@ fn read_options(tree: &Tree, step: &Step, server: &mut Server) {
     } else {
         ""
     };
+    let callable = options
+        .iter()
+        .rfind(|(key, _)| name == "uwsgi" && key == "callable");
     let mut kept = Vec::new();
     server.threads = (name == "waitress").then_some(WAITRESS_THREADS);
     for (key, value) in &options {
@@ -175,15 +230,32 @@ fn read_options(tree: &Tree, step: &Step, server: &mut Server) {
                     .extend(pair.map(|(name, value)| (name.to_owned(), value.to_owned())));
             }
             "app" => server.targets.push(value.clone()),
-            "w" | "module" | "wsgi" | "wsgi-file" => server.targets.push(target(value, call)),
-            "http" | "http-socket" => {
-                server.port = server
-                    .port
-                    .or(value.rsplit(':').next().and_then(|port| port.parse().ok()))
+            "w" | "module" | "wsgi" | "wsgi-file" => server.targets.push(match callable {
+                Some((_, attribute)) if !value.contains(':') => format!("{value}:{attribute}"),
+                _ => target(value, call),
+            }),
+            "callable" if callable.is_some() => {}
+            "http" | "http-socket" | "b" | "bind" | "port" => {
+                server.port = server.port.or(value
+                    .rsplit(':')
+                    .next()
+                    .and_then(|port| port.parse().ok())
+                    .filter(|port| *port != 0))
             }
             "chdir" | "app-dir" | "pythonpath" if step.path(value).as_deref() == Some("") => {}
             key if KEPT.contains(&key) && ["gunicorn", "uvicorn"].contains(&name) => {
-                kept.extend([format!("--{key}"), value.clone()]);
+                let moved = step
+                    .option(&["--chdir"])
+                    .filter(|_| key == "chdir")
+                    .and_then(|path| step.path(path));
+                let moved = moved.map(|path| {
+                    if path.is_empty() {
+                        ".".to_owned()
+                    } else {
+                        path
+                    }
+                });
+                kept.extend([format!("--{key}"), moved.unwrap_or_else(|| value.clone())]);
             }
             "threads" if ["gunicorn", "uwsgi", "waitress"].contains(&name) => match value.parse() {
                 Ok(count) => server.threads = Some(count),

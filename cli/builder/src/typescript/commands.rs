@@ -160,6 +160,25 @@ pub(super) fn placed(
         .ok_or(ELSEWHERE)
 }
 
+/// The directories and names of the scripts that are not for development, in the package of the file `code` and at the top.
+pub(crate) fn release_scripts<'a>(tree: &'a Tree, code: &str) -> Vec<(&'a str, String)> {
+    let mut packages = Package::all(tree);
+    packages.retain(|one| ["", start::owner(tree, code)].contains(&one.directory));
+    let scripts = packages.iter().flat_map(|package| {
+        let names = package.json["scripts"].as_object().into_iter().flatten();
+        names.map(|(name, _)| (package.directory, name.clone()))
+    });
+    let is_local = |name: &str| {
+        ["test", "dev", "watch", "build", "lint", "debug"]
+            .iter()
+            .any(|part| name.contains(part))
+    };
+    scripts
+        .filter(|(_, name)| !is_local(name))
+        .take(200)
+        .collect()
+}
+
 /// A script of the package has the options that its tool needs. `code` is the file of the application.
 pub(crate) fn migration(tree: &Tree, launch: &Launch, code: &str) -> Option<Migration> {
     let packages = Package::all(tree);
@@ -182,7 +201,7 @@ pub(crate) fn migration(tree: &Tree, launch: &Launch, code: &str) -> Option<Migr
         .iter()
         .flat_map(|name| launch.package_script(tree, package.directory, name));
     let scripted = steps.find_map(|step| {
-        let (tool, words) = tool_words(tree, &step)?;
+        let (tool, words) = tool_words(tree, &step).filter(|_| step.suits_release())?;
         tool.command
             .iter()
             .all(|word| words.iter().any(|own| own == word))

@@ -11,7 +11,7 @@ use crate::launch::Launch;
 use crate::tree::{self, Tree, depth, file_name, is_within, join, parent, setting};
 use euston_project::Adapter;
 
-const EXTENSIONS: &[&str] = &["ts", "mts", "tsx", "js", "mjs", "cjs", "jsx"];
+pub(super) const EXTENSIONS: &[&str] = &["ts", "mts", "tsx", "js", "mjs", "cjs", "jsx"];
 /// Usual names of the entry, best first.
 const ENTRIES: &[&str] = &["app", "index", "server", "main", "worker"];
 
@@ -169,11 +169,17 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     let launched = launch
         .starts()
         .find_map(|steps| start::server(tree, steps)?.targets.pop());
+    let top = launch.package_script(tree, "", "start");
+    let selected = launch
+        .starts()
+        .chain([&top[..]])
+        .find_map(|steps| start::member(tree, steps));
     let member =
         || generating_member(tree, &packages).filter(|_| candidates.clone().next().is_none());
     let directory = launched
         .as_ref()
         .map(|entry| start::owner(tree, entry))
+        .or(selected.as_deref())
         .or_else(member)
         .unwrap_or_default();
     let candidates = candidates.filter(|(_, path, _)| is_within(path, directory));
@@ -289,7 +295,7 @@ const BUILD: &str = "node .euston/typescript/run-build.mjs";
 const FETCH: &str = "a fetch handler";
 
 /// The kind of application that a file creates.
-fn framework(text: &str) -> Option<&'static str> {
+pub(super) fn framework(text: &str) -> Option<&'static str> {
     let has = |parts: &[&str]| tree::find(&[("", text)], parts).is_some();
     if let Some((_, kind)) = FRAMEWORKS.iter().find(|(parts, _)| has(parts)) {
         return Some(kind);

@@ -1,8 +1,9 @@
 //! Finds what a package's server runs: from its framework's settings, the project's start command, or its `start` script.
 
-use super::detect::Package;
+use super::detect::{EXTENSIONS, Package, framework};
 use super::frameworks;
-use crate::launch::{Launch, Server, Step};
+use crate::handler::{Build, Handler};
+use crate::launch::{Launch, Server, Step, is_worker_name};
 use crate::tree::{Tree, extension, file_name, is_within, join, setting};
 
 /// Programs whose first operand is a script, and their subcommands.
@@ -45,6 +46,19 @@ const SERVERS: &[&str] = &["react-router-serve", "remix-serve", "fastify"];
 /// Commands of frameworks for which the entry stands.
 const FRAMEWORKS: &[&str] = &["next", "nuxt", "nuxi", "vite", "astro", "nest"];
 
+/// Text in a file that serves requests.
+const LISTENS: &[&str] = &[
+    ".listen(",
+    "createServer(",
+    ".serve(",
+    "serve({",
+    "serve(app",
+];
+/// Usual names of such a file.
+const SERVER_NAMES: &[&str] = &["server", "app", "index", "main", "www", "api", "web"];
+/// The least [`likelihood`] of a server.
+const LIKELY: i8 = 2;
+
 /// Its paths start at the project.
 #[derive(Debug, Default)]
 pub(crate) struct Start {
@@ -67,11 +81,20 @@ impl Start {
         let launched = launch
             .starts()
             .find_map(|steps| entry_of(steps).filter(is_own));
-        let scripts = ["start", "start:prod"]
+        let mut scripts = ["start", "start:prod"]
             .map(|name| launch.package_script(tree, package.directory, name));
+        let top = launch.package_script(tree, "", "start");
+        if member(tree, &top).is_some_and(|directory| directory == package.directory) {
+            scripts[0] = top;
+        }
         let scripted = scripts
             .iter()
             .find_map(|steps| Some((entry_of(steps)?, steps)));
+        // The last stage of a Dockerfile may be a worker's.
+        let has_server = scripted
+            .as_ref()
+            .is_some_and(|(entry, _)| likelihood(tree, entry) >= LIKELY);
+        let launched = launched.filter(|entry| !has_server || likelihood(tree, entry) >= 0);
         let (entry, steps) = match (launched, scripted) {
             (Some(entry), _) => (Some(entry), Vec::new()),
             (None, Some((entry, steps))) => (Some(entry), steps.clone()),
@@ -118,11 +141,51 @@ pub(super) fn owner<'a>(tree: &Tree, path: &'a str) -> &'a str {
         .unwrap_or_default()
 }
 
-/// The last command that runs a script in the foreground, or a framework's server.
+/// The directory of the package below the project's top in which the server among `steps` starts.
+pub(super) fn member(tree: &Tree, steps: &[Step]) -> Option<String> {
+    let directory = steps[server(tree, steps)?.index].directory()?;
+    (!directory.is_empty() && tree.has(&join(&directory, "package.json"))).then_some(directory)
+}
+
+/// Rates a script as a server, by its code and its name. A worker or a task without a listener gets a negative number.
+fn likelihood(tree: &Tree, path: &str) -> i8 {
+    fn stem(path: &str) -> &str {
+        file_name(path).split('.').next().unwrap_or_default()
+    }
+    let mut files = vec![(path, tree.text(path))];
+    if !tree.has(path) {
+        // The build writes it.
+        files = tree.sources(EXTENSIONS);
+        files.retain(|(own, _)| stem(own) == stem(path) && owner(tree, own) == owner(tree, path));
+    }
+    let listens = crate::tree::find(&files, LISTENS).is_some()
+        || files.iter().any(|(_, text)| framework(text).is_some());
+    // In `worker/index.js`, the directory has the name.
+    let name = path.strip_prefix(owner(tree, path)).unwrap_or(path);
+    let is_task = is_worker_name(name) || name.contains("migrat") || name.contains("seed");
+    LIKELY * (i8::from(listens) - i8::from(is_task)) + i8::from(SERVER_NAMES.contains(&stem(path)))
+}
+
+/// The [`likelihood`] of a command's script, unless that is the handler's entry.
+fn likelihood_of_other(tree: &Tree, server: &Server, handler: &Handler) -> Option<i8> {
+    let path = server.targets.last()?;
+    let is_entry = matches!(&handler.build, Build::Adapter { entry, .. } if entry == path);
+    (!is_entry).then(|| likelihood(tree, path))
+}
+
+/// Whether a start command runs a worker or a task instead of the handler.
+pub(crate) fn is_other_task(tree: &Tree, server: &Server, handler: &Handler) -> bool {
+    likelihood_of_other(tree, server, handler).is_some_and(|rank| rank < 0)
+}
+
+/// Whether a step runs a server other than the handler.
+pub(crate) fn is_other_server(tree: &Tree, step: &Step, handler: &Handler) -> bool {
+    read(tree, step).and_then(|server| likelihood_of_other(tree, &server, handler)) >= Some(LIKELY)
+}
+
+/// The command that most likely runs a server. Of equal ones, it is the last in the foreground.
 pub(crate) fn server(tree: &Tree, steps: &[Step]) -> Option<Server> {
-    let mut order = Vec::from_iter(steps.iter().enumerate().rev());
-    order.sort_by_key(|(_, step)| step.is_background);
-    order.into_iter().find_map(|(index, step)| {
+    let servers = steps.iter().enumerate().filter_map(|(index, step)| {
         let is_framework = FRAMEWORKS.contains(&step.program()) && step.has_word(&["start", "preview"]);
         let mut server = if is_framework { Server::default() } else { read(tree, step)? };
         if !server.args.is_empty() {
@@ -132,6 +195,13 @@ pub(crate) fn server(tree: &Tree, steps: &[Step]) -> Option<Server> {
             });
         }
         Some(Server { index, port: step.port(), ..server })
+    });
+    servers.max_by_key(|server| {
+        let rank = server
+            .targets
+            .last()
+            .map_or(LIKELY + 1, |path| likelihood(tree, path));
+        (rank, !steps[server.index].is_background)
     })
 }
 
@@ -169,10 +239,15 @@ pub(super) fn read(tree: &Tree, step: &Step) -> Option<Server> {
             .path(operand)
             .filter(|path| is_pm2 && is_pm2_file(path));
         let text = settings.as_ref().map_or("", |path| tree.text(path));
-        entry = locate(tree, step, setting(text, "script").unwrap_or(operand))?;
+        let script = |app| locate(tree, step, setting(app, "script")?);
+        let apps = pm2_apps(text).into_iter().rev();
+        let app = apps
+            .max_by_key(|app| script(app).map(|path| likelihood(tree, &path)))
+            .unwrap_or(text);
+        entry = locate(tree, step, setting(app, "script").unwrap_or(operand))?;
         args.push(&entry);
         if is_pm2 {
-            read_pm2(step, settings.as_deref(), text, &mut server);
+            read_pm2(step, settings.as_deref(), text, app, &mut server);
             words.find(|(word, _)| *word == "--");
         }
     } else {
@@ -196,8 +271,28 @@ fn is_pm2_file(path: &str) -> bool {
         || ["json", "yml", "yaml"].contains(&extension(path))
 }
 
-fn read_pm2(step: &Step, path: Option<&str>, text: &str, server: &mut Server) {
-    let listed = text.split_once("instances").map(|(_, rest)| {
+/// The innermost objects that have a `script`.
+fn pm2_apps(text: &str) -> Vec<&str> {
+    let (mut open, mut apps) = (Vec::new(), Vec::new());
+    // Bounds the time for deeply nested text.
+    for (index, brace) in text.match_indices(['{', '}']).take(400) {
+        if brace == "{" {
+            open.push(index);
+        } else if let Some(app) = open
+            .pop()
+            .map(|start| &text[start..index])
+            .filter(|app| setting(app, "script").is_some())
+        {
+            apps.push(app);
+            open.clear();
+        }
+    }
+    apps
+}
+
+/// `app` is the server's part of the file's `text`.
+fn read_pm2(step: &Step, path: Option<&str>, text: &str, app: &str, server: &mut Server) {
+    let listed = app.split_once("instances").map(|(_, rest)| {
         let rest = rest.trim_start_matches(['"', '\'', ':', ' ']);
         rest.split(['"', '\'', ',', '\n', '}'])
             .next()
@@ -225,7 +320,14 @@ fn read_pm2(step: &Step, path: Option<&str>, text: &str, server: &mut Server) {
     if let Some(path) = path
         .filter(|_| has_variables || text.contains("args") || text.matches("script").count() > 1)
     {
-        server.warnings.push(format!("{path}: only its first script and its instances are taken over; set its variables under [env], its arguments as `args`, and further applications under [[workers]]"));
+        let others = pm2_apps(text)
+            .into_iter()
+            .filter(|one| *one != app)
+            .filter_map(|one| setting(one, "script"));
+        let others = String::from_iter(
+            others.map(|script| format!("\n  {} does not run", script.escape_debug())),
+        );
+        server.warnings.push(format!("{path}: only the server's script and instances are taken over; set its variables under [env], its arguments as `args`, and further applications under [[workers]]{others}"));
     }
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 
 const BOOT: &str = "#!/bin/sh\nwhile true; do\n  flask db upgrade # it's retried\n  if [ $? = 0 ]; then break; fi\ndone\nexec \"$@\"";
-const PYTHON: Files<'_> = &[
+pub(super) const PYTHON: Files<'_> = &[
     ("main.py", "app = Flask()"),
     ("requirements.txt", "flask\nhuey"),
     ("requirements-dev.txt", "lxml"),
@@ -34,7 +34,7 @@ const NODE: Files<'_> = &[
     ),
 ];
 
-fn with(base: Files<'_>, texts: &[&str]) -> (File, Vec<String>) {
+pub(super) fn with(base: Files<'_>, texts: &[&str]) -> (File, Vec<String>) {
     settings(&Vec::from_iter(
         base.iter()
             .copied()
@@ -42,7 +42,7 @@ fn with(base: Files<'_>, texts: &[&str]) -> (File, Vec<String>) {
     ))
 }
 
-fn release(file: &File) -> String {
+pub(super) fn release(file: &File) -> String {
     file.release
         .as_ref()
         .map(|one| one.args.join(" "))
@@ -65,7 +65,7 @@ fn one_command_becomes_the_release_command_and_the_others_are_named() {
         ("release: DB=a alembic upgrade head", "", &["[env] lacks: DB"]),
         ("web: export DB=a; alembic upgrade head; gunicorn a", "alembic upgrade head", &[]),
         ("release: yoyo apply -d mysql://a:hunter2@b/c", "", &["-d ...` does not run, because it has a credential"]),
-        ("web: cd a && alembic upgrade head && uvicorn a:b", "", &["another directory"]),
+        ("web: cd a && alembic upgrade head && uvicorn a:b", "", &["starts in \"a\"", "another directory"]),
         ("web: [ -f a ] && alembic upgrade head; uvicorn a:b", "alembic upgrade head", &["has a condition"]),
         ("web: python main.py 2>&1", "", &["__main__"]),
         ("web: sh loop.sh", "", &["not a known server", "loop.sh:1"]),

@@ -1,5 +1,6 @@
 mod compiled;
 mod interpreted;
+mod processes;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;

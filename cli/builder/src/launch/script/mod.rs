@@ -1,5 +1,7 @@
 //! Follows a command through wrappers, the project's shell scripts and the scripts of a `package.json`.
 
+mod builtins;
+
 use std::mem::take;
 use std::path::Path;
 use std::rc::Rc;
@@ -8,7 +10,8 @@ use serde_json::Value;
 
 use super::managers::{self, Managed};
 use super::paths::{Paths, resolve};
-use super::step::{Step, Variable, Variables};
+use super::step::{Step, Variables};
+use super::workspaces::{self, Call};
 use super::{DEFAULT_PORT, wrappers};
 use crate::shell::{self, Command};
 use crate::tree::{Tree, extension, file_name, join};
@@ -17,7 +20,6 @@ use crate::tree::{Tree, extension, file_name, join};
 const SCRIPTS_MAX: usize = 16;
 const COMMANDS_MAX: usize = 2000;
 const WORDS_MAX: usize = 200;
-const VARIABLES_MAX: usize = 600;
 const SHELLS: &[&str] = &["sh", "bash", "ash", "dash"];
 
 /// What a script inherits from the command that runs it.
@@ -27,9 +29,12 @@ struct Scope {
     local: Variables,
     working_dir: Option<String>,
     arguments: Vec<String>,
+    /// As after `set -a`.
+    exports_all: bool,
     is_conditional: bool,
     is_background: bool,
     needs_shell: bool,
+    copies: Option<u32>,
     package_script: Option<String>,
     /// The directory of the running script in the image.
     script_dir: Option<String>,
@@ -59,6 +64,7 @@ impl<'a> Shell<'a> {
         let scope = Scope {
             exported: Rc::new(variables),
             working_dir: Some(resolve("/", directory)),
+            copies: Some(1),
             ..Scope::default()
         };
         Self {
@@ -131,72 +137,6 @@ impl<'a> Shell<'a> {
         })
     }
 
-    /// `NAME=VALUE`, or `None` for another word.
-    fn assignment(&self, place: &str, word: &str, is_certain: bool) -> Option<(String, Variable)> {
-        let (name, value) = word.split_once('=')?;
-        let is_name = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-        let (place, value) = (place.to_owned(), self.value(value).filter(|_| is_certain));
-        is_name.then(|| (name.to_owned(), Variable { place, value }))
-    }
-
-    fn export(&mut self, name: String, variable: Variable) {
-        self.scope.local.remove(&name);
-        if self.scope.exported.len() < VARIABLES_MAX {
-            Rc::make_mut(&mut self.scope.exported).insert(name, variable);
-        }
-    }
-
-    /// Applies a command that changes the shell itself, and returns whether it is one.
-    fn builtin(&mut self, place: &str, command: &Command) -> bool {
-        let (words, is_certain) = (&command.words, !command.is_conditional);
-        match words[0].as_str() {
-            "cd" | "pushd" => {
-                let target = words.get(1).and_then(|word| self.value(word));
-                let moved = target.and_then(|path| self.step(place, Vec::new()).image_path(&path));
-                self.scope.working_dir = moved;
-            }
-            "set" if words.get(1).is_some_and(|word| word == "--") && is_certain => {
-                self.scope.arguments = self.expanded(&words[2..]).0;
-            }
-            "shift" if is_certain && !self.scope.arguments.is_empty() => {
-                drop(self.scope.arguments.remove(0))
-            }
-            "export" => {
-                for word in &words[1..] {
-                    let local = || {
-                        self.scope
-                            .local
-                            .get(word)
-                            .map(|one| (word.clone(), one.clone()))
-                    };
-                    if let Some((name, variable)) =
-                        self.assignment(place, word, is_certain).or_else(local)
-                    {
-                        self.export(name, variable);
-                    }
-                }
-            }
-            first => {
-                let words =
-                    &words[usize::from(["local", "readonly", "declare"].contains(&first))..];
-                let all = words
-                    .iter()
-                    .map(|word| self.assignment(place, word, is_certain));
-                let Some(all) = all.collect::<Option<Vec<_>>>() else {
-                    return false;
-                };
-                for (name, variable) in all {
-                    match self.scope.exported.contains_key(&name) {
-                        true => self.export(name, variable),
-                        false => drop(self.scope.local.insert(name, variable)),
-                    }
-                }
-            }
-        }
-        true
-    }
-
     /// Also returns whether all values are known.
     fn expanded(&self, words: &[String]) -> (Vec<String>, bool) {
         let (mut values, mut is_known) = (Vec::new(), true);
@@ -238,6 +178,9 @@ impl<'a> Shell<'a> {
         self.scope.is_conditional |= command.is_conditional;
         self.scope.is_background |= command.is_background;
         self.scope.needs_shell |= command.needs_shell;
+        self.scope
+            .copies
+            .take_if(|_| command.is_in_loop && command.is_background);
         let mut rest = &command.words[..];
         while let Some(first) = rest.first() {
             if let Some((name, variable)) = self.assignment(place, first, true) {
@@ -253,6 +196,7 @@ impl<'a> Shell<'a> {
         let is_sourced = words
             .first()
             .is_some_and(|word| word == "." || word == "source");
+        self.scope.exports_all &= is_sourced;
         if words.is_empty() || wrappers::has_no_effect(&words) && !command.has_output {
         } else if words[0] != rest[0] && wrappers::length(&words).is_some() {
             // The arguments of a script may start with a wrapper.
@@ -272,11 +216,38 @@ impl<'a> Shell<'a> {
         {
             let mut step = self.step(place, words);
             step.needs_shell |= !is_known;
-            self.steps.push(step);
+            self.add(step);
         }
         let inner = std::mem::replace(&mut self.scope, outer);
         if is_sourced {
             (self.scope.exported, self.scope.local) = (inner.exported, inner.local);
+        }
+    }
+
+    /// Equal processes in the background become one step.
+    fn add(&mut self, step: Step) {
+        let is_same = |one: &&mut Step| {
+            let values = |step: &Step| {
+                Vec::from_iter(
+                    step.variables
+                        .iter()
+                        .map(|(name, one)| (name.clone(), one.value.clone())),
+                )
+            };
+            [&**one, &step]
+                .iter()
+                .all(|one| one.is_background && !one.is_conditional)
+                && (&one.words, &one.working_dir) == (&step.words, &step.working_dir)
+                && values(one) == values(&step)
+        };
+        match self.steps.iter_mut().find(is_same) {
+            Some(one) => {
+                one.copies = one
+                    .copies
+                    .zip(step.copies)
+                    .map(|(own, more)| own.saturating_add(more))
+            }
+            None => self.steps.push(step),
         }
     }
 
@@ -288,6 +259,7 @@ impl<'a> Shell<'a> {
             needs_shell: self.scope.needs_shell,
             is_conditional: self.scope.is_conditional,
             is_background: self.scope.is_background,
+            copies: self.scope.copies,
             script: self.scope.package_script.clone(),
             working_dir: self.scope.working_dir.clone(),
             paths: Rc::clone(&self.paths),
@@ -308,7 +280,7 @@ impl<'a> Shell<'a> {
                 return false;
             };
             if !options.iter().any(is_inline) {
-                return self.file(place, script, rest);
+                return self.file(place, script, rest, true);
             }
             self.scripts += 1;
             self.scope.arguments = rest.iter().skip(1).cloned().collect();
@@ -338,11 +310,11 @@ impl<'a> Shell<'a> {
                 false
             }
             ("." | "source", [path, ..]) if file_name(path) == "activate" => true,
-            ("." | "source", [path, rest @ ..]) => self.file(place, path, rest),
+            ("." | "source", [path, rest @ ..]) => self.file(place, path, rest, true),
             ("npm" | "pnpm" | "yarn" | "bun", rest) if self.follows_scripts => {
-                self.package_manager(rest)
+                self.package_manager(place, name, rest)
             }
-            _ => self.file(place, &words[0], rest),
+            _ => self.file(place, &words[0], rest, false),
         }
     }
 
@@ -361,17 +333,19 @@ impl<'a> Shell<'a> {
             let outer = self.scope.clone();
             self.scope.is_background = one.is_background;
             self.scope.is_conditional |= one.is_conditional;
+            self.scope.copies = one.copies;
             self.script(&one.script, &|_| format!("{path}:{}", one.line));
             self.scope = outer;
         }
         all.len()
     }
 
-    fn file(&mut self, place: &str, word: &str, arguments: &[String]) -> bool {
+    /// `is_script` says that a shell reads the file, whatever its name and its first line are.
+    fn file(&mut self, place: &str, word: &str, arguments: &[String], is_script: bool) -> bool {
         if !self.follows_scripts {
             return false;
         }
-        let Some((path, text)) = self.script_at(word) else {
+        let Some((path, text)) = self.script_at(word, is_script) else {
             // An entrypoint that cannot be read usually ends with `exec "$@"`.
             let is_entrypoint = word.contains("entrypoint")
                 && arguments.first().is_some_and(|one| !one.starts_with('-'));
@@ -396,14 +370,16 @@ impl<'a> Shell<'a> {
     }
 
     /// The path and the text of the project's shell script. An image may have it in a directory of `PATH`.
-    fn script_at(&self, word: &str) -> Option<(&'a str, &'a str)> {
+    fn script_at(&self, word: &str, is_certain: bool) -> Option<(&'a str, &'a str)> {
         let tree = self.tree;
         let is_script = |(path, text): &(&str, &str)| {
             let first = text.lines().next().unwrap_or_default();
             let mut interpreter = first.split(['/', ' ']).filter(|_| first.starts_with("#!"));
             // A file that cannot be read has no text.
             !text.is_empty()
-                && (extension(path) == "sh" || interpreter.any(|name| SHELLS.contains(&name)))
+                && (is_certain
+                    || extension(path) == "sh"
+                    || interpreter.any(|name| SHELLS.contains(&name)))
         };
         let step = self.step("", Vec::new());
         let places = [
@@ -429,14 +405,45 @@ impl<'a> Shell<'a> {
             .filter(|(path, _)| !file_name(path).starts_with("wait-for"))
     }
 
-    fn package_manager(&mut self, words: &[String]) -> bool {
-        let is_quiet = |word: &&String| {
-            ["-s", "--silent", "--quiet", "--", "run", "run-script"].contains(&word.as_str())
+    fn package_manager(&mut self, place: &str, manager: &str, arguments: &[String]) -> bool {
+        let Some(Call {
+            selector,
+            words,
+            is_exec,
+        }) = Call::parse(manager, arguments)
+        else {
+            return false;
         };
-        let words = Vec::from_iter(words.iter().filter(|word| !is_quiet(word)).cloned());
-        words
-            .split_first()
-            .is_some_and(|(name, rest)| self.package_script(name, rest))
+        let (Some((name, rest)), outer) = (words.split_first(), self.scope.clone()) else {
+            return false;
+        };
+        if let Some(selector) = &selector {
+            let here = self.step("", Vec::new());
+            let Some(path) = here
+                .directory()
+                .and_then(|current| workspaces::locate(self.tree, &current, selector))
+            else {
+                return false;
+            };
+            (self.scope.working_dir, self.scope.package_script) = (here.image_path(&path), None);
+        }
+        if !is_exec && self.package_script(name, rest) {
+            return true;
+        }
+        // pnpm and Yarn also run a program without `exec`.
+        if is_exec || selector.is_some() && manager != "npm" {
+            self.scripts += 1;
+            self.command(
+                place,
+                Command {
+                    words,
+                    ..Command::default()
+                },
+            );
+            return true;
+        }
+        self.scope = outer;
+        false
     }
 
     fn package_script(&mut self, name: &str, arguments: &[String]) -> bool {
@@ -451,15 +458,31 @@ impl<'a> Shell<'a> {
             return false;
         };
         let manifest = serde_json::from_str::<Value>(self.tree.text(&path)).unwrap_or_default();
+        // The runners of several scripts accept such a pattern.
+        if let Some(start) = name
+            .strip_suffix('*')
+            .map(|start| start.trim_end_matches('*'))
+        {
+            let names = manifest["scripts"]
+                .as_object()
+                .into_iter()
+                .flat_map(|all| all.keys());
+            let names =
+                Vec::from_iter(names.filter(|one| one.starts_with(start) && !one.ends_with('*')));
+            let is_complete = !names.is_empty() && self.scripts + names.len() <= SCRIPTS_MAX;
+            return is_complete && names.iter().all(|one| self.package_script(one, arguments));
+        }
         let script = |prefix| manifest["scripts"][format!("{prefix}{name}")].as_str();
         // The deployment runs `build`.
         if script("").is_none() || name == "build" {
             return script("").is_some();
         }
         self.scripts += 1;
-        self.scope.package_script = Some(name.to_owned());
+        self.scope.package_script = arguments.is_empty().then(|| name.to_owned());
         for prefix in ["pre", "", "post"] {
             let outer = self.scope.clone();
+            // It runs only after the server has ended.
+            self.scope.is_conditional |= (prefix, name) == ("post", "start");
             let mut commands = shell::commands(script(prefix).unwrap_or_default());
             commands.retain(|one| manifest["scripts"]["build"] != one.words.join(" "));
             if let Some(last) = commands.last_mut().filter(|_| prefix.is_empty()) {
