@@ -44,6 +44,7 @@ def patch_threading(module: Any) -> None:
         setattr(_thread, name, with_reason(getattr(_thread, name)))
     module._start_joinable_thread = vars(_thread)["start_joinable_thread"]
     module.get_native_id = _thread.get_native_id = _thread.get_ident
+    module.__all__.append("get_native_id")
     module.Thread.native_id = module.Thread.ident
 
 
