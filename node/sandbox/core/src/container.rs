@@ -12,6 +12,7 @@ use crate::http::body::Body;
 use crate::http::buffered::Gateway;
 use crate::http::gate::{Gate, Origin};
 use crate::http::p2::idle::IdleInstances;
+use crate::http::resident::spool::Disk;
 use crate::http::resident::{ALL_PORTS, Resident, ResidentSpec};
 use crate::http::reuse::available::Warm;
 use crate::http::serve;
@@ -174,6 +175,10 @@ pub(crate) fn start(
         cpu,
         files: FileAccounts::new(Arc::clone(&host.node_files), tenant),
     };
+    let resident = resident.map(|spec| {
+        let disk = Disk::of(&first.mounts, &accounts.files, &accounts.cpu.tenant);
+        Resident::new(spec, disk)
+    });
     let largest = specs().map(|spec| spec.image.initial_bytes).max();
     let reserve_bytes = largest.filter(|_| several).unwrap_or(0);
     let (admission, kill, guests) = (Arc::default(), CancellationToken::new(), TaskTracker::new());
@@ -224,7 +229,7 @@ pub(crate) fn start(
     let mut shared = all.remove(0);
     // Not collected in place, which would keep the larger allocation for each idle container.
     shared.others.extend(all.into_iter().map(Arc::new));
-    shared.resident = resident.map(Resident::new);
+    shared.resident = resident;
     Ok(shared.begin(permits))
 }
 

@@ -202,3 +202,28 @@ async fn exec_gets_its_whole_command_line_and_can_turn_echo_off() {
     server.output.printed("7 bytes").await;
     assert!(!echo.is_on());
 }
+
+#[tokio::test]
+async fn a_slow_client_holds_no_worker() {
+    let server = Server::start(1, |_| {}).await;
+    let half = Bytes::from_iter((0..2 << 20).map(|at: u32| (at % 251) as u8));
+    let (sender, mut frames) = tokio::sync::mpsc::channel(1);
+    let frames = futures::stream::poll_fn(move |cx| frames.poll_recv(cx));
+    let mut request = get("/echo").map(|_| StreamBody::new(frames).boxed_unsync());
+    let length = (2 * half.len()).into();
+    request.headers_mut().insert("content-length", length);
+    let container = server.container.clone();
+    let response = tokio::spawn(async move { container.handle(request).await });
+    for part in [half.clone(), Bytes::new(), Bytes::new()] {
+        sender.send(Ok(Frame::data(part))).await.unwrap();
+    }
+    assert_eq!(server.get("/count").await.unwrap(), "1");
+    assert!(!server.output.stdout().contains("/echo"));
+    sender.send(Ok(Frame::data(half.clone()))).await.unwrap();
+    drop(sender);
+    let response = response.await.unwrap().unwrap();
+    assert_eq!(server.get("/count").await.unwrap(), "2");
+    server.container.stop(LONG).await;
+    let echoed = response.into_body().collect().await.unwrap().to_bytes();
+    assert!(echoed == [half.clone(), half].concat());
+}

@@ -121,11 +121,12 @@ async fn receive(
     let has_length = request.headers().contains_key(header::CONTENT_LENGTH);
     // A slow upload would hold a worker that blocks.
     let has_few_handlers = is_explicit || shared.resident.is_some();
+    let bad = |why: &str| HandleError::BadRequest(format!("its body {why}"));
+    let mut is_complete = false;
     if (has_length && has_few_handlers || !is_grpc && shared.gate.has_many_uploads(shared))
         && let Some(permit) = shared.host.read_ahead.try_acquire(&shared.cpu.tenant, 0)
     {
         let mut body = ReadAhead::new(std::mem::take(request.body_mut()), permit);
-        let bad = |why: &str| HandleError::BadRequest(format!("its body {why}"));
         loop {
             let until = deadline.min(Instant::now() + READ_AHEAD_MAX);
             let filled = shared.unless_killed(tokio::time::timeout_at(until, body.fill()));
@@ -136,7 +137,21 @@ async fn receive(
                 _ => break,
             }
         }
+        is_complete = body.is_complete();
         *request.body_mut() = body.boxed_unsync();
+    }
+    // Without a length it may be a stream, whose client waits for the response.
+    if let Some(resident) = &shared.resident
+        && has_length
+        && !is_complete
+    {
+        let (body, filled) = resident.spool(shared, std::mem::take(request.body_mut()));
+        let filled = shared.unless_killed(tokio::time::timeout_at(deadline, filled));
+        match filled.await.ok_or(HandleError::Stopped)? {
+            Ok(Ok(Err(error))) => return Err(bad(&format!("was interrupted: {error}"))),
+            Err(_) => return Err(bad("did not arrive in time")),
+            Ok(_) => *request.body_mut() = body,
+        }
     }
     clients.watch(request.body_mut(), Direction::Upload);
     Ok(request)

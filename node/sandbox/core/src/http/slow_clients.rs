@@ -16,7 +16,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What is read ahead of one upload, and of all uploads on a node. The rest streams to the guest.
+/// What is read ahead of one upload, and the memory of all buffered bodies on a node.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 pub(crate) const NODE_READ_AHEAD_BYTES: usize = 64 << 20;
 /// A client lags by the time that it takes beyond this rate.
@@ -47,6 +47,7 @@ struct List {
 }
 
 struct Transfer {
+    direction: Direction,
     /// `None` after an eviction.
     body: Option<Body>,
     waits_since: Option<Instant>,
@@ -64,6 +65,7 @@ impl SlowClients {
     pub(super) fn watch(self: &Arc<Self>, body: &mut Body, direction: Direction) {
         let mut watched = Watched {
             transfer: Arc::new(Mutex::new(Transfer {
+                direction,
                 body: Some(std::mem::take(body)),
                 waits_since: (direction == Direction::Download).then(Instant::now),
                 lag: Duration::ZERO,
@@ -96,7 +98,14 @@ impl SlowClients {
         let slow = all.iter().filter_map(|transfer| {
             let mut transfer = transfer.try_lock()?;
             let is_slow = transfer.lag + (now - transfer.waits_since?) >= lag_max;
-            Some((transfer.body.take_if(|_| is_slow)?, transfer.reader.take()))
+            let is_download = transfer.direction == Direction::Download;
+            // A response has a known length once its guest has written all of it.
+            let is_buffered =
+                |body: &Body| is_download && http_body::Body::size_hint(body).exact().is_some();
+            let body = transfer
+                .body
+                .take_if(|body| is_slow && !is_buffered(body))?;
+            Some((body, transfer.reader.take()))
         });
         let mut evicted = 0;
         for (_body, reader) in slow.take(count) {
@@ -207,6 +216,10 @@ impl ReadAhead {
         }
     }
 
+    pub(super) fn is_complete(&self) -> bool {
+        matches!(self.next, Some(None))
+    }
+
     /// Reads as much as it may. Cancelling loses nothing.
     ///
     /// # Errors
@@ -266,11 +279,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_bodies_that_wait_for_their_clients_are_evicted() {
         let silent = || StreamBody::new(stream::pending()).boxed_unsync();
+        let unread = || {
+            let frames = stream::repeat_with(|| Ok(Frame::data(Bytes::from("a"))));
+            StreamBody::new(frames).boxed_unsync()
+        };
         let lag = Duration::from_secs(2);
         for (mut body, direction, expect) in [
             (silent(), Direction::Upload, 1),
             (full("sent"), Direction::Upload, 0),
-            (full("unread"), Direction::Download, 1),
+            (unread(), Direction::Download, 1),
+            (full("buffered"), Direction::Download, 0),
             (silent(), Direction::Download, 0),
         ] {
             let clients = Arc::new(SlowClients::default());

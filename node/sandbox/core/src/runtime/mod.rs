@@ -98,7 +98,7 @@ pub(crate) struct Host {
     pub(crate) node_files: Arc<NodeFiles>,
     pub(crate) memory_shares: Arc<Mutex<Ledger>>,
     pub(crate) pool: Slots,
-    /// The bytes of uploads that are read before their requests start.
+    /// The bytes of uploads that are read before their requests start, and of resident containers' buffered responses.
     pub(crate) read_ahead: Pool,
     /// Sandboxes that handle a single request.
     pub(crate) answering: AtomicUsize,

@@ -3,6 +3,7 @@
 mod exchange;
 pub(crate) mod headers;
 mod response;
+pub(crate) mod spool;
 mod state;
 mod worker;
 
@@ -17,6 +18,7 @@ use crate::http::gate::Origin;
 use crate::http::serve::{HandlerStart, with_authority};
 use exchange::{Exchange, Queued};
 use parking_lot::Mutex;
+use spool::{Disk, Filled, Spool};
 use state::State;
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
@@ -75,10 +77,11 @@ pub(crate) struct Resident {
     /// The exits of workers so far.
     exits: Mutex<Vec<Exit>>,
     earlier_deadline: Notify,
+    disk: Option<Arc<Disk>>,
 }
 
 impl Resident {
-    pub(crate) fn new(spec: ResidentSpec) -> Arc<Self> {
+    pub(crate) fn new(spec: ResidentSpec, disk: Option<Arc<Disk>>) -> Arc<Self> {
         let sandboxes = TaskTracker::new();
         sandboxes.close();
         Arc::new(Self {
@@ -89,7 +92,19 @@ impl Resident {
             next_index: AtomicUsize::default(),
             exits: Mutex::default(),
             earlier_deadline: Notify::new(),
+            disk,
         })
+    }
+
+    /// Starts to buffer a body.
+    pub(crate) fn spool(&self, shared: &Shared, body: Body) -> (Body, Filled) {
+        let spool = Spool {
+            runtime: shared.host.threads.handle().clone(),
+            memory: shared.host.read_ahead.clone(),
+            tenant: shared.cpu.tenant.clone(),
+            disk: self.disk.clone(),
+        };
+        spool.start(body)
     }
 
     /// A different number for each worker; `None` if there is only one.
@@ -187,7 +202,7 @@ pub(crate) async fn handle(
         resident.earlier_deadline.notify_one();
     }
     let waiting = Waiting(resident, id);
-    let response = reader.response().await;
+    let response = reader.response(resident).await;
     std::mem::forget(waiting);
     response
 }

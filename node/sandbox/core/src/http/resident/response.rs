@@ -1,6 +1,6 @@
 //! A response on its way from a worker to its caller. A complete one outlives its exchange, and even the container.
 
-use super::headers;
+use super::{Resident, headers};
 use crate::container::Shared;
 use crate::error::HandleError;
 use crate::host::process::Notifier;
@@ -10,6 +10,7 @@ use crate::http::gather::Gathered;
 use crate::http::serve::Allowance;
 use crate::limits::{MemoryAccounts, Reservation};
 use bytes::Bytes;
+use http::header::CONTENT_TYPE;
 use http::{Method, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::BodyExt;
@@ -220,7 +221,7 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) async fn response(self) -> Result<Response<Body>, HandleError> {
+    pub(super) async fn response(self, resident: &Resident) -> Result<Response<Body>, HandleError> {
         let head = poll_fn(|cx| {
             let mut pipe = self.pipe.lock();
             match (pipe.head.take(), &pipe.end) {
@@ -232,7 +233,16 @@ impl Reader {
                 }
             }
         });
-        Ok(head.await?.map(|()| Gathered::begin(self).boxed_unsync()))
+        let head = head.await?;
+        // An event stream holds its worker at any speed, and its events should not grow old in a buffer.
+        let kind = head.headers().get(CONTENT_TYPE);
+        if self.pipe.lock().end.is_some()
+            || kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"))
+        {
+            return Ok(head.map(|()| Gathered::begin(self).boxed_unsync()));
+        }
+        let shared = Arc::clone(&self.shared);
+        Ok(head.map(|()| resident.spool(&shared, self.boxed_unsync()).0))
     }
 }
 
