@@ -60,3 +60,36 @@ async fn a_script_takes_the_writer_lock_only_if_it_writes() {
     let all = "SELECT sum(user_version) FROM pragma_user_version, t, words_segdir";
     assert_eq!(b.open("db").number(all).await, 7);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_has_only_read_fails_no_writer_and_can_write_unless_its_reads_changed() {
+    let cluster = Cluster::start().await;
+    let (a, b) = (cluster.node("a"), cluster.node("b"));
+    let (writer, reader) = (a.open("db"), b.open("db"));
+    writer
+        .run("CREATE TABLE t (a); CREATE TABLE other (a); PRAGMA busy_timeout = 2000")
+        .await;
+
+    reader.run("SAVEPOINT s").await;
+    assert_eq!(reader.number(COUNT).await, 0);
+    writer.run("INSERT INTO other VALUES (1)").await;
+    assert_eq!(reader.number(COUNT).await, 0);
+    reader.run(INSERT).await;
+    writer.fails(INSERT, "locked").await;
+    reader.run("RELEASE s").await;
+
+    for end in [Some("COMMIT"), None] {
+        reader.run("BEGIN").await;
+        let rows = reader.number(COUNT).await;
+        writer.run("BEGIN; INSERT INTO t VALUES (1); COMMIT").await;
+        assert_eq!(reader.number(COUNT).await, rows);
+        if let Some(end) = end {
+            reader.run(end).await;
+        }
+    }
+    reader.fails(INSERT, "locked").await;
+    reader.fails(INSERT, "ROLLBACK").await;
+    reader.run("ROLLBACK").await;
+    assert_eq!(reader.number(COUNT).await, 3);
+    writer.assert_intact().await;
+}

@@ -3,6 +3,7 @@
 use super::handle::{Replica, locked};
 use super::input::WriterLock;
 use super::readers::{Reader, Session};
+use super::reads::Reads;
 use super::rules::Deferred;
 use super::session::Hooks;
 use super::{checkpoint, counters, events, text};
@@ -14,12 +15,14 @@ use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::{Batch, Connection, DEFAULT_NAME, Statement, TransactionState};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The largest value of `PRAGMA max_page_count`.
 const PAGES_MAX: u64 = 0xffff_fffe;
 /// How long a reader waits for the writer lock to run a checkpoint, before it checks whether that is still needed.
 const CHECKPOINT_LOCK_WAIT: Duration = Duration::from_millis(20);
+/// A transaction keeps the writer lock at least this long, so that a long queue of short ones causes no conflicts.
+const LOCK_TIME_MIN: Duration = Duration::from_millis(100);
 
 pub(super) struct Executor<'a> {
     replica: &'a Arc<Replica>,
@@ -30,6 +33,12 @@ pub(super) struct Executor<'a> {
     pub(super) lock: &'a mut Option<WriterLock>,
     /// Held during a statement or transaction without the lock.
     pub(super) reader: Option<Reader<'a>>,
+    locked_at: Instant,
+    reads: Reads,
+    /// The transaction has given up the lock, and has not written since.
+    has_yielded: bool,
+    /// It cannot continue, usually because its reads have changed. The connection then finds it lost.
+    pub(super) must_close: bool,
     /// The session's `max_page_count`.
     pages_max: u64,
     pub(super) caller: Weak<Charge>,
@@ -56,6 +65,10 @@ impl<'a> Executor<'a> {
             session: Session { id, is_evicted },
             lock,
             reader: None,
+            locked_at: Instant::now(),
+            reads: Reads::default(),
+            has_yielded: false,
+            must_close: false,
             pages_max: PAGES_MAX,
             caller: Weak::new(),
             commit: None,
@@ -77,18 +90,33 @@ impl<'a> Executor<'a> {
         }
         let (connection, is_query_only) = (&self.database.connection, self.is_query_only());
         let is_write = !is_query_only && !statement.readonly();
+        if connection.is_autocommit() {
+            (self.reads, self.has_yielded) = (Reads::default(), false);
+        }
+        let is_reader = is_query_only || self.has_yielded && !is_write;
         // A transaction that is no longer read-only keeps its snapshot. SQLite refuses to write if that is stale.
-        if is_write || !is_query_only && self.reader.is_some() {
+        if is_write || !is_reader && self.reader.is_some() {
             self.acquire()?;
+        }
+        if is_write && std::mem::take(&mut self.has_yielded) {
+            self.repeat_reads()
+                .inspect_err(|_| self.must_close = true)?;
         }
         // VACUUM commits without calling the commit hook.
         if is_write && connection.is_autocommit() && text::may_vacuum(sql) {
             self.replica.begin_commit();
         }
         self.begin_reading()?;
-        let mut result = self.step(statement, parameters);
-        if connection.is_autocommit() || !is_query_only {
+        let mut result = match is_reader && !is_query_only {
+            true => self.step_read_only(statement, parameters),
+            false => self.step(statement, parameters),
+        };
+        if connection.is_autocommit() || !is_reader {
             self.reader = None;
+        }
+        match is_write || connection.is_autocommit() {
+            true => self.reads.abandon(),
+            false => self.reads.record(sql, parameters, &result),
         }
         if self.hooks.lacked_lock.swap(false, Ordering::Relaxed) {
             // FTS3 commits by releasing a savepoint, and SQLite stays in a transaction if that fails.
@@ -101,8 +129,55 @@ impl<'a> Executor<'a> {
         if is_write && connection.changes() == 0 && text::may_change_rows(sql) {
             counters::note_write(connection);
         }
-        self.end_statement(is_query_only)?;
+        self.end_statement(is_reader)?;
         result
+    }
+
+    /// Whether it holds the writer lock for a transaction that has only read.
+    pub(super) fn may_yield(&self) -> bool {
+        let state = || self.database.connection.transaction_state(DEFAULT_NAME);
+        self.lock.is_some()
+            && !self.reads.is_abandoned
+            && state().is_ok_and(|state| state != TransactionState::Write)
+    }
+
+    /// Gives up that lock if another call would otherwise fail. Doing so sooner could fail a transaction that succeeds by
+    /// making the other wait.
+    pub(super) fn yield_if_needed(&mut self) {
+        if self.locked_at.elapsed() >= LOCK_TIME_MIN && self.replica.has_expiring_writer() {
+            self.reader = Some(self.replica.readers.enter_now(&self.session));
+            (*self.lock, self.has_yielded) = (None, true);
+        }
+    }
+
+    /// Starts the transaction again on the latest commit, and fails unless it has the same results.
+    fn repeat_reads(&mut self) -> Result<(), Error> {
+        self.execute_trusted("ROLLBACK")?;
+        for read in &self.reads.all {
+            let prepared = Batch::new(&self.database.connection, &read.sql).next();
+            let mut statement = prepared.ok().flatten().ok_or_else(locked)?;
+            if self
+                .reads
+                .digest(&self.step(&mut statement, &read.parameters))
+                != read.digest
+            {
+                return Err(locked());
+            }
+        }
+        Ok(())
+    }
+
+    /// A query can write through a function of FTS3, which it must not do without the lock.
+    fn step_read_only(
+        &mut self,
+        statement: &mut Statement<'_>,
+        parameters: &[Value],
+    ) -> Result<Rows, Error> {
+        self.execute_trusted("PRAGMA query_only = ON")?;
+        let result = self.step(statement, parameters);
+        let restored = self.execute_trusted("PRAGMA query_only = OFF");
+        self.must_close |= restored.is_err();
+        restored.and(result)
     }
 
     /// Runs one statement of the session itself, under the same rules.
@@ -113,18 +188,18 @@ impl<'a> Executor<'a> {
         }
     }
 
-    fn end_statement(&mut self, is_query_only: bool) -> Result<(), Error> {
+    fn end_statement(&mut self, is_reader: bool) -> Result<(), Error> {
         let connection = &self.database.connection;
         match (connection.is_autocommit(), self.lock.is_some()) {
             (true, true) => self.settle()?,
             // A deferred transaction has no snapshot yet. With the lock, that cannot become stale.
-            (false, false) if !is_query_only => self.acquire().inspect_err(|_| {
+            (false, false) if !is_reader => self.acquire().inspect_err(|_| {
                 // If this fails, the session closes.
                 let _ = self.execute_trusted("ROLLBACK");
             })?,
             (false, true) => {
                 self.replica.cancel_commit();
-                if is_query_only
+                if is_reader
                     && connection.transaction_state(DEFAULT_NAME)? != TransactionState::Write
                 {
                     self.reader = Some(self.replica.readers.enter_now(&self.session));
@@ -142,7 +217,7 @@ impl<'a> Executor<'a> {
             let patience = self.database.throttle.lock().lock_timeout;
             let is_wanted = || self.database.throttle.lock().is_wanted();
             *self.lock = Some(self.replica.lock(patience, is_wanted).ok_or_else(locked)?);
-            self.reader = None;
+            (self.reader, self.locked_at) = (None, Instant::now());
         }
         let page_bytes = self.replica.wal().page_bytes() as u64;
         let pages_max = (self.replica.bytes_max() / page_bytes).clamp(1, PAGES_MAX);

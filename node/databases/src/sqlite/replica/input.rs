@@ -6,6 +6,7 @@ use super::events::Publisher;
 use super::handle::Replica;
 use super::output::Responder;
 use super::{Cause, State, Work, session};
+use crate::pool::CALL_TIMEOUT;
 use crate::{Charge, Limits};
 use parking_lot::MutexGuard;
 use std::collections::{HashMap, VecDeque};
@@ -16,13 +17,16 @@ use std::time::{Duration, Instant};
 
 /// How often a session that waits for the writer lock checks whether its caller still does.
 const CALLER_CHECK: Duration = Duration::from_millis(50);
+/// A waiter is about to fail this long before its timeout, or after half of a shorter one.
+const EXPIRY_MARGIN: Duration = Duration::from_millis(500);
 
 /// Bounded by the callers' limits on connections: each has at most one call.
 #[derive(Default)]
 pub(super) struct Input {
     is_closed: bool,
     pub(super) is_locked: bool,
-    waiters: VecDeque<(u64, Waiter)>,
+    /// With the time from which each is about to fail.
+    waiters: VecDeque<(u64, Waiter, Option<Instant>)>,
     /// Removing a session ends it.
     sessions: HashMap<u64, SyncSender<Job>>,
     /// The last one has the most current page cache.
@@ -33,6 +37,12 @@ enum Waiter {
     Session(SyncSender<WriterLock>),
     /// Gets a session together with the lock. A queue of writes then runs on one thread, without context switches.
     Job(Job),
+}
+
+/// `None` for a waiter that only tries the lock.
+fn expiry(patience: Duration) -> Option<Instant> {
+    let after = patience - EXPIRY_MARGIN.min(patience / 2);
+    (Instant::now().checked_add(after)).filter(|_| after >= CALLER_CHECK)
 }
 
 pub(super) struct Job {
@@ -86,7 +96,7 @@ impl Drop for WriterLock {
         let next = input.waiters.pop_front();
         input.is_locked = next.is_some();
         drop(input);
-        let Some((_, waiter)) = next else { return };
+        let Some((_, waiter, _)) = next else { return };
         let lock = Self(self.0.clone());
         match waiter {
             // If the session has just given up, the lock is dropped and passes on.
@@ -118,7 +128,7 @@ impl Replica {
         let waiters = std::mem::take(&mut input.waiters);
         drop(input);
         drop(sessions);
-        for (_, waiter) in waiters {
+        for (_, waiter, _) in waiters {
             if let Waiter::Job(job) = waiter {
                 self.refuse(job);
             }
@@ -130,7 +140,8 @@ impl Replica {
         let mut input = self.input.lock();
         if input.is_locked && !input.is_closed {
             let id = self.new_id();
-            input.waiters.push_back((id, Waiter::Job(job)));
+            let expiry = expiry(job.state.lock_timeout.min(CALL_TIMEOUT));
+            input.waiters.push_back((id, Waiter::Job(job), expiry));
             return Some(Queued(self, id));
         }
         job.lock = self.try_lock(&mut input);
@@ -174,6 +185,12 @@ impl Replica {
         self.input.lock().waiters.len()
     }
 
+    /// Whether a call is about to fail for lack of the writer lock.
+    pub(super) fn has_expiring_writer(&self) -> bool {
+        let (now, input) = (Instant::now(), self.input.lock());
+        (input.waiters.iter()).any(|(.., expiry)| expiry.is_some_and(|at| at <= now))
+    }
+
     pub(super) fn withdraw(&self, id: u64) -> bool {
         let mut input = self.input.lock();
         let at = input.waiters.binary_search_by_key(&id, |waiter| waiter.0);
@@ -203,7 +220,10 @@ impl Replica {
             return self.try_lock(&mut input);
         }
         let (id, (sender, granted)) = (self.new_id(), mpsc::sync_channel(1));
-        input.waiters.push_back((id, Waiter::Session(sender)));
+        let expiry = expiry(patience.min(CALL_TIMEOUT));
+        input
+            .waiters
+            .push_back((id, Waiter::Session(sender), expiry));
         drop(input);
         let began = Instant::now();
         while let Some(left) = patience

@@ -11,6 +11,7 @@
 //! | `input`, `output` | Jobs and the writer lock; commits and results that wait for the servers |
 //! | `session`, `runner`, `scripts`, `executor` | A session's thread; its jobs; scripts; single statements |
 //! | `checkpoint`, `readers` | The size of the WAL; the readers that keep it from starting again |
+//! | `reads` | The results that a transaction checks before it writes, if it has given up the lock |
 //! | `event_table`, `events` | The virtual table `euston_events`; the events of transactions |
 //! | `gate` | When a result may be released |
 //! | `wal`, `file` | The pages of commits; preparing the file |
@@ -27,6 +28,7 @@ mod handle;
 mod input;
 mod output;
 mod readers;
+mod reads;
 mod rules;
 mod runner;
 mod scripts;

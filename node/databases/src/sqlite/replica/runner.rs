@@ -10,6 +10,11 @@ use crate::sqlite::{Rows, Value};
 use rusqlite::Statement;
 use rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY as FOREIGN_KEYS;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+/// How often a transaction that has only read looks for calls that need its lock.
+const YIELD_CHECK: Duration = Duration::from_millis(50);
 
 /// The end of a job.
 pub(super) struct Outcome {
@@ -47,6 +52,23 @@ impl<'a> Runner<'a> {
         self.executor.lock.take_if(|_| is_autocommit)
     }
 
+    /// Waits for the next job. A transaction that has only read may give up the writer lock meanwhile.
+    pub(super) fn wait(
+        &mut self,
+        jobs: &Receiver<Job>,
+        patience: Duration,
+    ) -> Result<Job, RecvTimeoutError> {
+        let began = Instant::now();
+        while self.executor.may_yield() && began.elapsed() < patience {
+            self.executor.yield_if_needed();
+            match jobs.recv_timeout(YIELD_CHECK) {
+                Err(RecvTimeoutError::Timeout) => {}
+                ended => return ended,
+            }
+        }
+        jobs.recv_timeout(patience.saturating_sub(began.elapsed()))
+    }
+
     /// `is_first` if the session has not served the connection's previous call.
     pub(super) fn run(&mut self, job: &mut Job, is_first: bool) -> Outcome {
         let (database, mut state) = (self.database(), job.state.clone());
@@ -76,11 +98,13 @@ impl<'a> Runner<'a> {
                 || self.executor.lock.is_some()
                 || self.executor.reader.is_some());
         // The connection then finds its transaction lost.
-        let is_usable = may_continue && !self.executor.hooks.is_evicted.load(Ordering::SeqCst);
+        let must_close = self.executor.must_close;
+        let is_usable =
+            may_continue && !must_close && !self.executor.hooks.is_evicted.load(Ordering::SeqCst);
         if is_restored {
             counters::save(connection, &mut state);
             state.lock_timeout = database.throttle.lock().lock_timeout;
-            state.in_transaction = may_continue && !connection.is_autocommit();
+            state.in_transaction = must_close || may_continue && !connection.is_autocommit();
             let is_off = connection.db_config(FOREIGN_KEYS).is_ok_and(|is_on| !is_on);
             let mut rules = self.executor.hooks.rules.lock();
             rules.set("foreign_keys", is_off.then_some("off"));

@@ -197,7 +197,7 @@ fn run_jobs(
         if !is_pinned && !is_reused {
             return;
         }
-        job = match jobs.recv_timeout(patience) {
+        job = match runner.wait(jobs, patience) {
             Ok(next) => next,
             Err(RecvTimeoutError::Disconnected) => return,
             Err(RecvTimeoutError::Timeout) => match replica.expire_session(id, jobs) {

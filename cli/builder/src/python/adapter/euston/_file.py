@@ -16,6 +16,7 @@ from typing import Any, NoReturn
 
 from . import db
 from ._backend import Rows, Session, Value
+from ._codes import add_code
 from ._columns import declared_types
 from ._sql import Statement, analyze
 
@@ -226,7 +227,11 @@ class Connection(db.Connection, sqlite3.Connection):  # type: ignore[misc]
             known_types.clear()
         elif found := LOG_PRAGMA.match(sql):
             sql = NOTHING_TO_CHECKPOINT if found[1].lower() == "wal_checkpoint" else found[0]
-        names, rows = super()._run(sql, values)
+        try:
+            names, rows = super()._run(sql, values)
+        except (sqlite3.IntegrityError, sqlite3.OperationalError) as error:
+            add_code(error, self._session)
+            raise
         return self._convert(sql, names, rows) if names and (self._detect_types or self.text_factory is not str) else (names, rows)
 
     def _convert(self, sql: str, names: list[str], rows: list[tuple[Value, ...]]) -> Rows:

@@ -133,3 +133,26 @@ def test_a_failing_trace_callback_does_not_stop_its_statement():
     for connection in both():
         connection.set_trace_callback(int)
         assert connection.execute("DELETE FROM a").rowcount == 3
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "INSERT INTO a (id) VALUES (1)",
+        "INSERT INTO a (id) VALUES ('text')",
+        "INSERT INTO k VALUES (1, 1, 2)",
+        "INSERT INTO k VALUES (2, 2, 1)",
+        "INSERT INTO k VALUES (2, 2, NULL)",
+        "INSERT INTO k VALUES (2, 2, -1)",
+        "INSERT INTO b VALUES (9, '')",
+        "SELECT * FROM absent",
+    ],
+)
+def test_errors_have_the_same_extended_codes(sql):
+    codes = []
+    for connection in both():
+        connection.executescript("PRAGMA foreign_keys = ON; CREATE TABLE k (x, y, z NOT NULL UNIQUE CHECK (z > 0), PRIMARY KEY (y, x)); INSERT INTO k VALUES (1, 1, 1)")
+        with pytest.raises(sqlite3.Error) as raised:
+            connection.execute(sql)
+        codes.append((raised.value.sqlite_errorname, raised.value.sqlite_errorcode))
+    assert codes[0] == codes[1]
