@@ -1,5 +1,7 @@
 //! `euston:process/tls`: a rustls client whose bytes the guest transports.
 
+mod version1;
+
 use crate::host::HasGuest;
 use crate::limits::{OutOfMemory, Reservation};
 use crate::state::Guest;
@@ -10,7 +12,10 @@ use euston_trust::{Checks, Rejection};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::version::{TLS12, TLS13};
-use rustls::{CertificateError, ClientConfig, ClientConnection, ProtocolVersion, RootCertStore};
+use rustls::{
+    AlertDescription, CertificateError, ClientConfig, ClientConnection, ProtocolVersion,
+    RootCertStore,
+};
 use std::fmt::Display;
 use std::io::{Read, Write};
 use std::net::Ipv4Addr;
@@ -32,6 +37,8 @@ const CONTEXT_BYTES: usize = 4 << 10;
 /// Bounds the time of a call, which cannot be interrupted. Mozilla's CAs take 230 KiB.
 const PEM_BYTES_MAX: usize = 4 << 20;
 const PROTOCOLS_MAX: usize = 32;
+const KEYS: &str =
+    "an RSA key of at least 2048 bits, or a P-256, P-384 or Ed25519 key; P-521 is not supported";
 
 type Outcome<T> = wasmtime::Result<Result<T, Failure>>;
 
@@ -73,6 +80,13 @@ fn classify(error: rustls::Error) -> Failure {
     use CertificateError as Reason;
     let Some(rejection) = Rejection::find(&error) else {
         return match error {
+            // The alert has no details.
+            rustls::Error::AlertReceived(AlertDescription::HandshakeFailure) => failure(
+                FailureKind::Alert,
+                format_args!(
+                    "{error}; unless the server requires a client certificate, check that it offers TLS 1.3 or ECDHE with AES-GCM or ChaCha20, and that its certificate has {KEYS}"
+                ),
+            ),
             rustls::Error::AlertReceived(_) => failure(FailureKind::Alert, error),
             rustls::Error::InvalidCertificate(_) => failure(FailureKind::BadCertificate, error),
             _ => violation(error),
@@ -122,13 +136,25 @@ fn configure(settings: Settings) -> Result<ClientConfig, Failure> {
     ];
     let versions = Vec::from_iter(versions.into_iter().flatten());
     let builder = euston_trust::client_with(store, checks, &versions).map_err(invalid)?;
+    let provider = Arc::clone(builder.crypto_provider());
     let mut config = if identity.is_empty() {
         builder.with_no_client_auth()
     } else {
         let key = PrivateKeyDer::from_pem_slice(identity.as_bytes());
         let key = key.map_err(|_| invalid("the client's certificate has no unencrypted key"))?;
-        (builder.with_client_auth_cert(certificates(&identity)?, key)).map_err(invalid)?
+        let identity = version1::identity(certificates(&identity)?, key, &provider);
+        let identity = identity.map_err(|error| match error {
+            rustls::Error::General(why) => invalid(format_args!(
+                "{why}; reissue the client's certificate with {KEYS}"
+            )),
+            error => invalid(error),
+        })?;
+        builder.with_client_cert_resolver(Arc::new(identity))
     };
+    if checks == Checks::Nothing {
+        let any = version1::AnyCertificate(provider.signature_verification_algorithms);
+        config.dangerous().set_certificate_verifier(Arc::new(any));
+    }
     config.alpn_protocols = alpn.into_iter().map(String::into_bytes).collect();
     // No limit would count the tickets.
     config.resumption = rustls::client::Resumption::disabled();
@@ -269,3 +295,6 @@ impl tls::HostSession for Guest {
         Ok(self.table.delete(session).map(drop)?)
     }
 }
+
+#[cfg(test)]
+mod tests;
