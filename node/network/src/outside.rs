@@ -35,6 +35,7 @@ use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use proxy::Proxies;
+use rustls::AlertDescription::HandshakeFailure;
 use rustls::ClientConfig;
 use std::fmt;
 use std::io::ErrorKind;
@@ -279,6 +280,13 @@ fn classify(error: &hyper_util::client::legacy::Error, to: String) -> SendError 
                 why: denied.0.into(),
             };
         }
+        if let Some(alert @ rustls::Error::AlertReceived(HandshakeFailure)) = current.downcast_ref()
+        {
+            let why = format!(
+                "{alert}; unless the server requires a client certificate, check that it offers TLS 1.3 or ECDHE with AES-GCM or ChaCha20, and that its key is RSA, P-256, P-384 or Ed25519; P-521 is not supported"
+            );
+            return SendError::Failed { to, why };
+        }
         if let Some(unknown) = current.downcast_ref::<UnknownName>() {
             return SendError::NoSuchName(unknown.0.clone());
         }
@@ -491,3 +499,32 @@ const _: fn() = || {
     fn sendable<T: http_body::Body<Data = Bytes> + Send + Unpin + 'static>() {}
     sendable::<Body>();
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hyper_util::client::legacy::Client;
+    use hyper_util::rt::TokioExecutor;
+    use tokio::io::AsyncWriteExt;
+
+    #[tokio::test]
+    async fn a_refused_handshake_names_the_supported_keys() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}/", listener.local_addr().unwrap());
+        let tls = euston_trust::client(rustls::RootCertStore::empty()).unwrap();
+        let connector = hyper_rustls::HttpsConnectorBuilder::new()
+            .with_tls_config(tls.with_no_client_auth())
+            .https_only()
+            .enable_http1()
+            .build();
+        let client: Client<_, Body> = Client::builder(TokioExecutor::new()).build(connector);
+        let refuse = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.write_all(&[21, 3, 3, 0, 2, 2, 40]).await.unwrap();
+            stream
+        };
+        let (response, _stream) = tokio::join!(client.get(url.parse().unwrap()), refuse);
+        let error = classify(&response.unwrap_err(), url).to_string();
+        assert!(error.contains("P-521"), "{error}");
+    }
+}
