@@ -146,7 +146,13 @@ fn name_package_scripts(
         };
         let words = in_pod(app, last, draft);
         let is_known = known.iter().any(|step| step.words == last.words)
-            || words.as_ref().is_ok_and(|words| draft.runs(words))
+            || words.as_ref().is_ok_and(|words| {
+                draft.runs(words)
+                    || draft
+                        .release
+                        .as_ref()
+                        .is_some_and(|own| own.starts_with(words))
+            })
             || draft
                 .warnings
                 .iter()
@@ -265,6 +271,7 @@ fn add_worker(app: &Application<'_>, name: &str, steps: &[Step], draft: &mut Dra
         Ok(words) => {
             if let Some(count) = last
                 .option(&["--concurrency", "--workers"])
+                .or(last.option(&["-c"]).filter(|_| last.has_word(&["celery"])))
                 .filter(|count| *count != "1" && !app.adapter.builds_command())
             {
                 draft.warn(format!("{place}: a worker is one process; for {count:?} of them, set `replicas` under [[workers]]"));

@@ -143,8 +143,14 @@ pub(super) fn owner<'a>(tree: &Tree, path: &'a str) -> &'a str {
 
 /// The directory of the package below the project's top in which the server among `steps` starts.
 pub(super) fn member(tree: &Tree, steps: &[Step]) -> Option<String> {
-    let directory = steps[server(tree, steps)?.index].directory()?;
+    let step = &steps[server(tree, steps)?.index];
+    let directory = step.directory().filter(|_| !is_preview(step))?;
     (!directory.is_empty() && tree.has(&join(&directory, "package.json"))).then_some(directory)
+}
+
+/// Such a command usually serves the front end of another server.
+fn is_preview(step: &Step) -> bool {
+    step.program() == "vite"
 }
 
 /// Rates a script as a server, by its code and its name. A worker or a task without a listener gets a negative number.
@@ -197,11 +203,13 @@ pub(crate) fn server(tree: &Tree, steps: &[Step]) -> Option<Server> {
         Some(Server { index, port: step.port(), ..server })
     });
     servers.max_by_key(|server| {
-        let rank = server
-            .targets
-            .last()
-            .map_or(LIKELY + 1, |path| likelihood(tree, path));
-        (rank, !steps[server.index].is_background)
+        let step = &steps[server.index];
+        let rank = match server.targets.last() {
+            Some(path) => likelihood(tree, path),
+            None if is_preview(step) => LIKELY - 1,
+            None => LIKELY + 1,
+        };
+        (rank, !step.is_background)
     })
 }
 

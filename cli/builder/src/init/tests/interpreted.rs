@@ -123,6 +123,7 @@ fn a_wsgi_application_keeps_its_threads() {
         ("web: waitress-serve a:b", Some(4), &[]),
         ("web: waitress-serve --threads=6 a:b", Some(6), &[]),
         ("web: gunicorn a\njobs: celery worker -P prefork", None, &["its pool forks"]),
+        ("web: gunicorn a\njobs: celery worker -c 4", None, &["set `replicas`"]),
     ];
     for (text, expected, named) in cases {
         let (file, warnings) = with(PYTHON, &[text]);

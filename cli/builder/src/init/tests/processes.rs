@@ -105,6 +105,15 @@ fn the_script_that_listens_is_the_entry() {
         "shop.js",
         &["[[workers]]"],
     );
+    check_node(
+        json!({"start": "node shop.js & npm start --prefix ui"}),
+        &[(
+            "ui/package.json",
+            r#"{"scripts": {"start": "vite preview"}}"#,
+        )],
+        "shop.js",
+        &["vite preview"],
+    );
     let stages = "FROM node AS a\nCMD node shop.js\nFROM a\nENV ROLE=b\nCMD node worker.js";
     check_node(
         json!({"start": "node shop.js"}),
@@ -253,6 +262,17 @@ fn a_script_for_a_migration_or_a_worker_is_named_unless_it_runs() {
         &[],
         "shop.js",
         &["its `migrate` script", "its `worker` script"],
+    );
+    let package =
+        r#"{"scripts": {"migrate": "node-pg-migrate"}, "dependencies": {"node-pg-migrate": "7"}}"#;
+    check_start(
+        &[
+            ("package.json", package),
+            ("shop.js", SERVER),
+            ("migrations/1.js", ""),
+        ],
+        "shop.js; node-pg-migrate up",
+        &[],
     );
     let procfile = start_file("release: npm run migrate\nworker: node worker.js");
     check_node(
