@@ -24,10 +24,6 @@ const OF_HANDLERS: &[Limit] = &[
 const OF_PROCESSES: &[Limit] = &[
     (&["dramatiq"], NO_PROCESSES),
     (
-        &["flask-socketio", "flask-sock"],
-        "only ASGI applications can accept WebSocket connections",
-    ),
-    (
         &["spin-sdk"],
         "it needs `mode = \"handler\"` under [sandbox]",
     ),

@@ -136,12 +136,35 @@ for mode in ("rw", "ro"):
     (thread := threading.Thread(target=read, args=[mode])).start()
     thread.join()
 """
+HOLD_TRANSACTION = """
+import os, sqlite3, time
+holder = sqlite3.connect("db.sqlite3")
+holder.execute("INSERT INTO drafts VALUES ('first')")
+open("/tmp/held", "w").close()
+while not os.path.exists("/tmp/waiting"):
+    time.sleep(0.05)
+holder.commit()
+"""
+# The other process commits only if the timer runs while the write waits.
+WAIT_FOR_TRANSACTION = """
+import os, sqlite3, threading, time
+while not os.path.exists("/tmp/held"):
+    time.sleep(0.05)
+with sqlite3.connect("db.sqlite3", timeout=9) as waiter:
+    waiter.execute("SELECT 1")
+    threading.Timer(1, lambda: open("/tmp/waiting", "w").close()).start()
+    waiter.execute("INSERT INTO drafts VALUES ('second')")
+print(*(text for text, in waiter.execute("SELECT text FROM drafts")))
+"""
 
 
 def administration(project: Project) -> None:
     with project.deployed("admin", "web.py:app", "release.command = 'alembic upgrade head'\nstores.sqlite-files = {'db.sqlite3' = 'default'}"):
         assert "orders (head)" in output(project.execute("admin", "alembic", "current"))
         assert output(project.execute("admin", "python", "-c", READ_DURING_TRANSACTION)) == "0\n0\n"
+        with ThreadPoolExecutor(2) as pool:
+            done = pool.map(lambda code: output(project.execute("admin", "python", "-c", code)), [WAIT_FOR_TRANSACTION, HOLD_TRANSACTION])
+            assert list(done) == ["first second\n", ""]
         assert "Applying auth.0001_initial... OK" in output(project.run(project.euston, "app", "run", "--", "manage.py", "migrate"))
         steps = [("Username", "ann"), ("Email", "ann@example.com"), ("Password:", "not shown"), ("(again):", "not shown"), ("successfully", "")]
         shown = converse(project, ["manage.py", "createsuperuser"], steps)

@@ -86,7 +86,7 @@ def use_starlette(client: Client) -> list[object]:
         connection.request("POST", "/upload", MEBIBYTE * 20, {"content-length": str(1 << 26)})
     with ThreadPoolExecutor(20) as pool:
         client.seen += [sorted(pool.map(get, [client.port] * 20, [path] * 20)) for path in ("/meet", "/meet_blocking")]
-    client.seen += [converse(client.port, path) for path in ("/socket?name=%C3%BC", "/channel", "/socket?name=refused", "/socket?name=denied", "/missing")]
+    client.seen += [converse(client.port, path) for path in ("/socket?name=%C3%BC", "/channel/room", "/socket?name=refused", "/socket?name=denied", "/missing")]
     client.seen.append(converse(client.port, "/socket", subprotocols=["b", "a"]))
     return client.send_common(notes=8)
 

@@ -179,5 +179,5 @@ async def entries(_request: Request) -> Response:
 VIEWS = (fired, background, fail, download, upload, meet, meet_blocking, trace, interleave, call, entries)
 ROUTES = [Route(f"/{view.__name__}", view, methods=["GET", "POST"]) for view in VIEWS]
 ROUTES += [Route("/echo/{rest:path}", echo, methods=["GET", "POST", "PATCH"]), Mount("/django", get_asgi_application())]
-ROUTES += [WebSocketRoute("/socket", converse), WebSocketRoute("/channel", Consumer.as_asgi())]
+ROUTES += [WebSocketRoute("/socket", converse), Mount("/channel", Consumer.as_asgi())]
 app = Starlette(routes=ROUTES, lifespan=lifespan)

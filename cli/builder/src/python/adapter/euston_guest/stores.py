@@ -50,6 +50,10 @@ def database_error(error: Any) -> sqlite3.Error:
     return sqlite3.OperationalError(message)
 
 
+def convert(parameters: Sequence[Value]) -> list[Any]:
+    return [VALUES[type(value)](value) for value in parameters]
+
+
 class Database:
     def __init__(self, label: str) -> None:
         require_sandbox("opens the database")
@@ -59,8 +63,11 @@ class Database:
             raise database_error(error) from None
 
     def execute(self, sql: str, parameters: Sequence[Value]) -> Rows:
+        return self.execute_converted(sql, convert(parameters))
+
+    def execute_converted(self, sql: str, values: list[Any]) -> Rows:
         try:
-            result = self.connection.execute(sql, [VALUES[type(value)](value) for value in parameters])
+            result = self.connection.execute(sql, values)
         except Err as error:
             raise database_error(error) from None
         return result.columns, [tuple([getattr(value, "value", None) for value in row.values]) for row in result.rows]

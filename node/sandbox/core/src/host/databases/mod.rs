@@ -3,6 +3,7 @@
 pub(crate) mod bindings;
 mod caller;
 mod config;
+pub(crate) mod deferred;
 pub mod mqtt;
 pub(crate) mod mysql;
 mod network;

@@ -5,12 +5,14 @@ use super::bindings::spin::sqlite::sqlite as v3;
 use super::bindings::{Outcome, Sqlite, convert_all, convert_enum, outcome};
 use super::caller::{Caller, begin_span, get, insert, remove, with_guest};
 use super::config::{DatabasePools, SqliteFile};
+use super::deferred::Statement;
 use super::row_stream::{Streamed, stream};
 use crate::LogLevel;
 use crate::host::HasGuest;
 use crate::state::Guest;
 use euston_databases::Error;
 use euston_databases::sqlite::{Connection, Location, Rows, Value};
+use std::task::Poll;
 use wasmtime::component::{Accessor, Linker, Resource};
 
 /// The value of `db.system.name`.
@@ -50,6 +52,35 @@ async fn open(caller: Caller, label: &str) -> Result<Connection, v3::Error> {
         path,
     };
     Ok(pools.sqlite(location, limits).await?)
+}
+
+fn poll_deferred(
+    guest: &mut Guest,
+    handle: &Handle,
+    sql: String,
+    parameters: Vec<Value>,
+) -> wasmtime::Result<Poll<Result<Rows, Error>>> {
+    let connection = guest.table.get(handle)?.clone();
+    // The host keeps the statement while the guest goes on.
+    let size = |value: &Value| match value {
+        Value::Text(text) => size_of::<Value>() + text.len(),
+        Value::Blob(bytes) => size_of::<Value>() + bytes.len(),
+        _ => size_of::<Value>(),
+    };
+    let bytes = sql.len() + parameters.iter().map(size).sum::<usize>();
+    let charge = guest.limits.reserve(bytes as u64)?;
+    let mut readiness = guest.readiness.take().unwrap_or_default();
+    let start = || -> Statement {
+        let span = guest.trace_scope().statement(SYSTEM, &sql);
+        Box::pin(async move {
+            let _charge = charge;
+            span.end(connection.execute(sql, parameters).await)
+        })
+    };
+    let polled = (readiness.statements).poll(handle.rep(), &readiness.notifier, start);
+    let has_room = readiness.notifier.check_room();
+    guest.readiness = Some(readiness);
+    has_room.map(|()| polled)
 }
 
 convert_enum!(v3::Error => v2::Error,
@@ -94,11 +125,20 @@ macro_rules! version {
                 parameters: Vec<$wit::Value>,
             ) -> Outcome<$wit::QueryResult, $wit::Error> {
                 let connection = self.table.get(&handle)?;
+                if self.readiness.as_ref().is_some_and(|one| one.statements.applies(handle.rep())) {
+                    return match poll_deferred(self, &handle, sql, convert_all(parameters))? {
+                        Poll::Ready(result) => outcome(result),
+                        Poll::Pending => Ok(Err($wit::Error::Io("pending".to_owned()))),
+                    };
+                }
                 let span = self.trace_scope().statement(SYSTEM, &sql);
                 outcome(span.end(connection.execute(sql, convert_all(parameters)).await))
             }
 
             async fn drop(&mut self, handle: Handle) -> wasmtime::Result<()> {
+                if let Some(readiness) = &mut self.readiness {
+                    readiness.statements.forget(handle.rep());
+                }
                 remove(self, handle)
             }
 

@@ -70,6 +70,11 @@ fn link_readiness(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
             .wakes_next_timer = true;
         Ok(())
     })?;
+    readiness.func_wrap("defer-next-statement", |mut store, (token,): (u32,)| {
+        let readiness = store.data_mut().readiness.get_or_insert_default();
+        readiness.statements.next = Some(token);
+        Ok(())
+    })?;
     readiness.func_wrap(
         "watch",
         |mut store, (source, token): (Resource<DynPollable>, u32)| {

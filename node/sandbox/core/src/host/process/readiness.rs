@@ -1,5 +1,6 @@
 //! A sandbox's queue of ready sources. A watch is a waker that the source keeps, and that queues the guest's token.
 
+use crate::host::databases::deferred::DeferredStatements;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -27,6 +28,7 @@ enum WatchError {
 pub(crate) struct Readiness {
     pub(crate) notifier: Notifier,
     pub(super) wakes_next_timer: bool,
+    pub(crate) statements: DeferredStatements,
     /// Kept between waits: postponing a timer takes no lock and wakes no thread.
     timer: Option<Pin<Box<Sleep>>>,
 }
@@ -70,7 +72,7 @@ impl Notifier {
         })
     }
 
-    pub(super) fn check_room(&self) -> wasmtime::Result<()> {
+    pub(crate) fn check_room(&self) -> wasmtime::Result<()> {
         match self.0.lock().tokens.len() < TOKENS_MAX {
             true => Ok(()),
             false => Err(WatchError::Full.into()),

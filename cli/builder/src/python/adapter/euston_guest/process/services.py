@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import http.client
+import itertools
 import re
 import sqlite3
 import threading
@@ -17,8 +18,9 @@ from euston._sql import analyze
 
 from .. import stores
 from ..phase import require_sandbox, warn
-from .bindings import server
+from .bindings import readiness, server
 from .exchange import CURRENT, Exchange
+from .native import NATIVE, STATEMENTS
 from .nested import run_loop_until
 
 T = TypeVar("T")
@@ -26,6 +28,7 @@ T = TypeVar("T")
 # As long as a transaction waits for another one in the node.
 LOCK_SECONDS = 10
 PUBLISH_SECONDS = 30
+NUMBERS = itertools.count()
 READS = ("SELECT", "VALUES", "EXPLAIN")
 # These belong to one connection, so they need not wait for another one's transaction.
 SETTING = re.compile(r"\s*PRAGMA\s+(foreign_keys|busy_timeout|query_only)\s*=\s*\w+[\s;]*", re.IGNORECASE)
@@ -41,19 +44,19 @@ def enter_trace() -> None:
 class Session(stores.Database):
     """A connection to the replicated database.
 
-    Its calls block all threads, so the node must never make one wait for a transaction of the same process.
-    Such a call waits here instead, while other threads and the caller's event loop continue.
+    A call that would wait for a transaction of the same process waits here, so that the caller's event loop can continue it.
+    Calls block all threads, except for those that may wait for another process's transaction.
     """
 
     in_transaction: "weakref.WeakSet[Session]" = weakref.WeakSet()
-    # It is held from the check for a transaction to the end of the statement, and notified when a transaction ends.
+    # It is held from the check for an obstacle to the call of the node, and notified when an obstacle ends.
     turn = threading.Condition()
 
     def __init__(self, label: str) -> None:
         enter_trace()
         super().__init__(label)
         self.label = label
-        self.is_read_only = False
+        self.is_read_only = self.is_pending = False
         # Identifies its open transaction.
         self.transaction: object = None
         self.owner: Exchange | None = None
@@ -64,7 +67,7 @@ class Session(stores.Database):
 
     def obstacle(self, sql: str) -> "Session | None":
         if self.transaction:
-            return self if self.is_foreign() else None
+            return self if self.is_foreign() or self.is_pending else None
         if self.is_read_only or not self.in_transaction or analyze(sql).verb in READS or SETTING.fullmatch(sql):
             return None
         # Without a loop or other threads, the transaction cannot end, and the node reports that as SQLite does.
@@ -72,32 +75,78 @@ class Session(stores.Database):
             return None
         return next((other for other in self.in_transaction if other.label == self.label and not other.is_read_only), None)
 
-    def wait_for_end(self, transaction: object, seconds: float) -> bool:
+    def wait_for_change(self, state: object, seconds: float) -> bool:
+        def has_changed() -> bool:
+            return (self.transaction, self.is_pending) != state
+
         if asyncio._get_running_loop():
-            return run_loop_until(lambda: self.transaction is not transaction, seconds, self.owner)
+            return run_loop_until(has_changed, seconds, self.owner)
         with self.turn:
-            return self.turn.wait_for(lambda: self.transaction is not transaction, seconds)
+            return self.turn.wait_for(has_changed, seconds)
 
     def execute(self, sql: str, parameters: Sequence[Value]) -> Rows:
-        deadline = monotonic() + LOCK_SECONDS
+        deadline, verb = monotonic() + LOCK_SECONDS, analyze(sql).verb
         while True:
             with self.turn:
                 if not (other := self.obstacle(sql)):
-                    return self.execute_now(sql, parameters)
-                transaction = other.transaction
-            if not other.wait_for_end(transaction, deadline - monotonic()):
+                    if self.transaction or verb in READS or SETTING.fullmatch(sql):
+                        return self.execute_now(sql, parameters)
+                    # Other statements must wait here from now on, also while this one waits for another process.
+                    self.transaction, self.owner = object(), CURRENT.get()
+                    self.is_pending = is_deferred = threading.active_count() > 1
+                    self.in_transaction.add(self)
+                    break
+                state = other.transaction, other.is_pending
+            if not other.wait_for_change(state, deadline - monotonic()):
                 raise sqlite3.OperationalError("database is locked: another request or connection of this process has a transaction")
+        has_begun = False
+        try:
+            rows = self.execute_now(sql, parameters, is_deferred)
+            has_begun = verb in ("BEGIN", "SAVEPOINT")
+            return rows
+        finally:
+            if not has_begun:
+                self.ended()
 
-    def execute_now(self, sql: str, parameters: Sequence[Value]) -> Rows:
+    def execute_now(self, sql: str, parameters: Sequence[Value], is_deferred: bool = False) -> Rows:
         enter_trace()
-        rows = super().execute(sql, parameters)
+        rows = self.execute_deferred(sql, parameters) if is_deferred else super().execute(sql, parameters)
         if found := QUERY_ONLY.match(sql):
             self.is_read_only = found[1].lower() in ("1", "on", "true", "yes")
-        # Another thread may run before the driver calls `began`.
-        if not self.transaction and analyze(sql).verb in ("BEGIN", "SAVEPOINT"):
-            self.transaction, self.owner = object(), CURRENT.get()
-            self.in_transaction.add(self)
         return rows
+
+    def execute_deferred(self, sql: str, parameters: Sequence[Value]) -> Rows:
+        """Lets other threads run while the statement waits for its turn."""
+        token, interruption = STATEMENTS[next(NUMBERS) % len(STATEMENTS)], None
+        try:
+            values = stores.convert(parameters)
+            with self.turn:
+                readiness.defer_next_statement(token)
+                rows = self.attempt(sql, values)
+            while rows is None:
+                try:
+                    NATIVE.wait_for_token(token)
+                except BaseException as error:
+                    # The next statement of this connection would get the result of this one.
+                    interruption = error
+                with self.turn:
+                    rows = self.attempt("", [])
+            return rows
+        finally:
+            with self.turn:
+                self.is_pending = False
+                self.turn.notify_all()
+            NATIVE.drop_token(token)
+            if interruption:
+                raise interruption
+
+    def attempt(self, sql: str, values: list[Any]) -> Rows | None:
+        try:
+            return self.execute_converted(sql, values)
+        except sqlite3.OperationalError as error:
+            if str(error) != "pending":
+                raise
+        return None
 
     def began(self, rollback: Callable[[], None]) -> None:
         self.rollback = weakref.WeakMethod(rollback)

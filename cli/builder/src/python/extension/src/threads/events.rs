@@ -14,6 +14,8 @@ use crate::python::{
 
 const STOP: u32 = 1;
 const ACCEPT: u32 = 0x2000_0000;
+/// Lower tokens are only for the threads that wait for them.
+const LOOP_TOKEN_MIN: u32 = ACCEPT - 1;
 const SIGALRM: c_int = 14;
 
 /// The reported tokens that no thread has taken.
@@ -38,7 +40,7 @@ pub fn may_signal() -> bool {
 }
 
 pub fn has_tokens() -> bool {
-    TOKENS.with(|all| !all.is_empty())
+    TOKENS.with(|all| all.last() >= Some(&LOOP_TOKEN_MIN))
 }
 
 pub fn deliver(tokens: &[u32]) {
@@ -115,9 +117,12 @@ pub unsafe extern "C" fn drop_token(_module: Object, arguments: Object) -> Objec
     none()
 }
 
-/// `take_tokens()` returns them as an array of 32-bit numbers.
+/// `take_tokens()` returns those for an event loop, as an array of 32-bit numbers.
 pub unsafe extern "C" fn take_tokens(_module: Object, _arguments: Object) -> Object {
-    let all: Vec<_> = TOKENS.with(core::mem::take).into_iter().collect();
+    let all: Vec<_> = TOKENS
+        .with(|all| all.split_off(&LOOP_TOKEN_MIN))
+        .into_iter()
+        .collect();
     // SAFETY: The values match the format.
     unsafe { Py_BuildValue(c"y#".as_ptr(), all.as_ptr(), size_of_val(&*all)) }
 }
