@@ -8,6 +8,7 @@ use http_body::Body as _;
 use http_body_util::StreamBody;
 use rand::prelude::*;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 /// The bytes that remain.
 struct Share(AtomicU64);
@@ -97,6 +98,7 @@ async fn frames_pass_at_once_and_either_side_can_end_the_body() {
         } else {
             drop(body);
         }
-        sender.closed().await;
+        let closed = tokio::time::timeout(Duration::from_secs(30), sender.closed());
+        closed.await.unwrap();
     }
 }
