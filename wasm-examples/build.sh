@@ -8,7 +8,7 @@ set -eu
 cd "$(dirname "$0")"
 
 commands="counter crasher envprint memhog spinner toolbox"
-components="hello fileserver frontend backend packer relay settings streams tally capitals daemon resident echo-server pantry wires $commands"
+components="hello fileserver frontend backend packer relay settings streams tally capitals daemon resident upgrader echo-server pantry wires $commands"
 modules="$commands"
 components="$components hello-p3 toolbox-p3 spin-hello spin-bank spin-orders spin-shop-api spin-databases-async netcheck spin-probe-async spin-middleware wasmcloud-probe wasmcloud-async messenger messenger-async"
 modules="$modules spin-shop-files spin-databases spin-probe"

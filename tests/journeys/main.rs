@@ -24,3 +24,4 @@ mod servers;
 mod shop;
 mod sites;
 mod socket_server;
+mod upgrades;
