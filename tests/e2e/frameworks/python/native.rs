@@ -40,6 +40,7 @@ mod nightly {
             "image",
             "derived",
             "xml",
+            "array",
             "postgres",
         ] {
             let count = if group == "postgres" { 5 } else { 2 };

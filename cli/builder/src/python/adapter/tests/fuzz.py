@@ -5,9 +5,11 @@ import io
 import sqlite3
 import struct
 import sys
+from pathlib import Path
 
 from euston import _columns, _sql
 from euston_build import choices, graph
+from euston_build.native import driver
 from euston_build.requirements import MARKERS
 from euston_build.system import BuildError
 from euston_guest import wal
@@ -23,6 +25,7 @@ def check(data: bytes) -> None:
     with contextlib.suppress(BuildError):
         choices.parse(text)
     assert all(chain[-1] == name for name, chain in graph.parse(text, MARKERS).chains().items())
+    assert driver.PROVIDED.isdisjoint(driver.parse(text.replace("\0", "").split(" "), Path.cwd()).libraries)
     # A fuzzer would not find the header's checksum.
     header = data[:24].ljust(24)
     log = header + struct.pack(">II", *wal.checksum("<", header, [0, 0])) + data[24:]
@@ -44,7 +47,7 @@ def check(data: bytes) -> None:
 if __name__ == "__main__":
     import atheris
 
-    for module in (_columns, _sql, certificates, choices, ciphers, command_line, graph, headers, wal):
+    for module in (_columns, _sql, certificates, choices, ciphers, command_line, driver, graph, headers, wal):
         for function in vars(module).values():
             if hasattr(function := getattr(function, "__wrapped__", function), "__code__"):
                 atheris.instrument_func(function)

@@ -1,6 +1,6 @@
 """The `cc` and `c++` that a package's own build calls. It replaces the options for the build machine with those for WASI.
 
-The build's scripts run it as a program: python -m euston_build.native.driver WORK HEADERS ARGUMENT...
+backend.py runs it as a program: python -m euston_build.native.driver WORK HEADERS ARGUMENT...
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ class Call:
     output: Path | None = None
     directories: list[Path] = field(default_factory=list)
     libraries: list[str] = field(default_factory=list)
+    # The linker's options for symbols that other modules use.
+    exports: list[str] = field(default_factory=list)
 
 
 def parse(arguments: list[str], work: Path) -> Call:
@@ -51,6 +53,8 @@ def parse(arguments: list[str], work: Path) -> Call:
             call.flags += [option, value]
         elif PORTABLE.fullmatch(word):
             call.flags.append(word)
+        elif word.startswith("-Wl,--export-if-defined="):
+            call.exports.append(word.removeprefix("-Wl,"))
         elif not word.startswith("-"):
             call.inputs.append(Path(word))
     return call
@@ -70,8 +74,8 @@ def link(call: Call, options: c.Options, is_shared: bool) -> None:
         if source != file:
             c.compile_file(source, options, Path(), file)
     if is_shared:
-        export = f"--export-if-defined=PyInit_{output.name.partition('.')[0]}"
-        run(f"cannot link {output.name}", [tools.directory() / "ld", *tools.LINK, export, *files, *libraries, c.exceptions(), tools.builtins(), "-o", output])
+        exports = [f"--export-if-defined=PyInit_{output.name.partition('.')[0]}", *call.exports]
+        run(f"cannot link {output.name}", [tools.directory() / "ld", *tools.LINK, *exports, *files, *libraries, c.exceptions(), tools.builtins(), "-o", output])
     else:
         # A build links a program to learn whether libc has a function. Zig compiles its own copy of wasi-libc for that.
         command: list[str | Path] = [tools.directory() / "ziglang" / "zig", "cc", "-target", "wasm32-wasi", "-s"]
