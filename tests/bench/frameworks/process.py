@@ -27,9 +27,10 @@ APPLICATIONS = {
     "django": ("python", "app.py", "gunicorn==27.0.1", "gunicorn app:app --log-level=warning --bind=127.0.0.1:{}"),
     "express": ("typescript", "app.js", "", ""),
 }
-ROWS = ["idle", "level", "stream", "edit", "start"]
+ROWS = ["idle", "level", "blocking", "stream", "edit", "start"]
 PART = bytes(65536)
 SETTLE_SECONDS = 2
+BLOCKING_REQUESTS = 20
 
 
 class Options(argparse.Namespace):
@@ -54,6 +55,21 @@ def state_at(port: int) -> dict[str, float]:
         except ConnectionRefusedError:
             return {}
         return dict(json.load(connection.getresponse()))
+
+
+def blocking_ms(port: int) -> float:
+    """The time for concurrent requests whose views sleep."""
+
+    def request(_: int) -> int:
+        with connect(port) as connection:
+            connection.request("GET", "/sleep")
+            return connection.getresponse().status
+
+    start = time.perf_counter()
+    with ThreadPoolExecutor(BLOCKING_REQUESTS) as pool:
+        if (statuses := set(pool.map(request, range(BLOCKING_REQUESTS)))) != {200}:
+            raise RuntimeError(f"the statuses are {statuses}")
+    return (time.perf_counter() - start) * 1000
 
 
 def stream_rates(port: int, mebibytes: int) -> tuple[float, float]:
@@ -87,10 +103,10 @@ class Benchmark:
         return (time.perf_counter() - since) * 1000
 
     @contextmanager
-    def native(self) -> Iterator[tuple[int, int, float]]:
+    def native(self, *flags: str) -> Iterator[tuple[int, int, float]]:
         """Yields the process ID, the port, and the time until the first response."""
         port, since = free_port(), time.perf_counter()
-        with started([word.format(port) for word in self.peer], self.own.project) as pid:
+        with started([*(word.format(port) for word in self.peer), *flags], self.own.project) as pid:
             yield pid, port, self.response_ms(port, since)
 
     def native_start_ms(self) -> float:
@@ -136,6 +152,22 @@ class Benchmark:
             peer = measure(pid, port)
         for figure, value in measure(self.own.pid, self.port).items():
             row(f"{self.name}: {figure}", value, peer[figure])
+
+    def blocking(self) -> None:
+        if self.name == "express":
+            return
+        settings = self.own.project / "euston.toml"
+        text, flags = settings.read_text(), []
+        # FastAPI has its own pool of threads.
+        if self.name == "django":
+            flags = [f"--threads={BLOCKING_REQUESTS}"]
+            settings.write_text(f"{text}sandbox.threads = {BLOCKING_REQUESTS}\n")
+            self.own.deploy()
+        with self.native(*flags) as (_, port, _):
+            rounds = [(blocking_ms(self.port), blocking_ms(port)) for _ in range(self.options.rounds)]
+        row(f"{self.name}: {BLOCKING_REQUESTS} requests that sleep for 500 ms, ms", *map(median, zip(*rounds)))
+        settings.write_text(text)
+        self.own.deploy()
 
     def stream(self) -> None:
         size = self.options.mebibytes
@@ -211,7 +243,7 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=APPLICATIONS, default=list(APPLICATIONS))
     parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS)
     parser.add_argument("--dev", action="store_true", help="use `euston dev` instead of `euston server`")
-    parser.add_argument("--rounds", type=int, default=3, help="of edit and start, to take the median of")
+    parser.add_argument("--rounds", type=int, default=3, help="of blocking, edit and start, to take the median of")
     parser.add_argument("--copies", type=int, default=10, help="added pods, for idle")
     parser.add_argument("--requests", type=int, default=200_000, help="for level")
     parser.add_argument("--mebibytes", type=int, default=1024, help="for stream")

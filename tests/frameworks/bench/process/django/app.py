@@ -32,6 +32,11 @@ def version(_request: HttpRequest) -> HttpResponse:
     return JsonResponse({"version": VERSION, "started": STARTED})
 
 
+def sleep(_request: HttpRequest) -> HttpResponse:
+    time.sleep(0.5)
+    return HttpResponse()
+
+
 def download(request: HttpRequest) -> StreamingHttpResponse:
     return StreamingHttpResponse(bytes(65536) for _ in range(int(request.GET["parts"])))
 
@@ -40,4 +45,4 @@ def upload(request: HttpRequest) -> HttpResponse:
     return HttpResponse(str(sum(map(len, iter(lambda: request.read(65536), b"")))))
 
 
-urlpatterns = [path("", version), path("download", download), path("upload", upload), path("admin/", admin.site.urls)]
+urlpatterns = [path("", version), path("sleep", sleep), path("download", download), path("upload", upload), path("admin/", admin.site.urls)]

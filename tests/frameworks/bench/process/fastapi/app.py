@@ -22,6 +22,11 @@ async def version() -> Version:
     return Version(version=VERSION, started=STARTED)
 
 
+@app.get("/sleep")
+def sleep() -> None:
+    time.sleep(0.5)
+
+
 @app.get("/download")
 async def download(parts: int) -> StreamingResponse:
     async def generate() -> AsyncIterator[bytes]:

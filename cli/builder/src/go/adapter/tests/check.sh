@@ -17,7 +17,7 @@ fi
 go -C "$adapter" vet ./...
 go -C "$adapter" test -vet=off ./...
 go -C "$adapter/../template" vet .
-go -C tests/frameworks/go vet ./hello
+go -C tests/frameworks/go vet ./download ./hello
 go -C "$fetched/module" vet ./front ./probe
 cd "$adapter"
 # Addresses from the host are integers, and some edits return before the original code.
