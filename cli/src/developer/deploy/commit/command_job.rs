@@ -73,6 +73,15 @@ impl Exit {
     }
 }
 
+/// Why a pod that has not ended will report no result. That of a lost node stays until the node returns.
+fn abandonment(pod: &Value) -> Option<String> {
+    let disruption = condition(pod, "DisruptionTarget", "True")?;
+    let node = text(&pod["spec"]["nodeName"]);
+    (disruption["reason"] == "DeletionByTaintManager").then(|| {
+        format!("its node {node} is lost or has a NoExecute taint, so its result is unknown; see `euston status`")
+    })
+}
+
 pub(crate) struct CommandJob<'a> {
     target: &'a Target,
     object: Value,
@@ -119,6 +128,9 @@ impl<'a> CommandJob<'a> {
                 .pop();
             if let Some(result) = pod.as_ref().and_then(found) {
                 return Ok(result);
+            }
+            if let Some(why) = pod.as_ref().and_then(abandonment) {
+                bail!(why);
             }
             let problem = match pod.as_ref().map(pod_problem) {
                 Some(Some(Progress::Blocked(why))) => Some(why),
@@ -172,5 +184,23 @@ impl<'a> CommandJob<'a> {
                 output::sentence(&error)
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_eviction_from_a_lost_node_ends_the_wait() {
+        let pod = |reason| {
+            let conditions =
+                json!([{"type": "DisruptionTarget", "status": "True", "reason": reason}]);
+            json!({"spec": {"nodeName": "w1"}, "status": {"conditions": conditions}})
+        };
+        let why = abandonment(&pod("DeletionByTaintManager")).unwrap();
+        assert!(why.starts_with("its node w1 is lost"), "{why}");
+        // A drained node reports the command's end.
+        assert_eq!(abandonment(&pod("EvictionByEvictionAPI")), None);
     }
 }

@@ -8,6 +8,7 @@ use euston_data::Name;
 use euston_images::Digest;
 use euston_project::ReleaseCommand;
 use euston_release::commands::{self, STARTED, Started};
+use futures::future::try_join;
 use futures::{AsyncBufReadExt, AsyncReadExt};
 use indicatif::ProgressBar;
 use k8s_openapi::api::core::v1::Pod;
@@ -172,19 +173,23 @@ impl Runner<'_> {
         let pod = timeout(limit, job.started())
             .await
             .map_err(|_| anyhow!("it did not start within {limit:?}"))??;
-        let ended = async {
+        let node = text(&pod["spec"]["nodeName"]);
+        let log = async {
             if let Err(error) = self.print_log(target, text(&pod["metadata"]["name"])).await {
                 self.print(&format!(
-                    "warning: cannot read its output: {}",
+                    "warning: cannot read its output from node {node}: {}",
                     output::sentence(&error)
                 ));
             }
-            job.ended().await
+            anyhow::Ok(())
         };
         let limit = self.command.timeout;
-        let Exit { code, message } = timeout(limit, ended)
+        // The log of a lost node does not end.
+        let ((), Exit { code, message }) = timeout(limit, try_join(log, job.ended()))
             .await
-            .map_err(|_| anyhow!("it did not end within release.timeout ({limit:?})"))??;
+            .map_err(|_| {
+                anyhow!("it did not end within release.timeout ({limit:?}) on node {node}")
+            })??;
         let separator = if message.is_empty() { "" } else { ": " };
         ensure!(code == 0, "exit code {code}{separator}{message}");
         Ok(())
