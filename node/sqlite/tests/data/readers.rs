@@ -93,3 +93,24 @@ async fn a_transaction_that_has_only_read_fails_no_writer_and_can_write_unless_i
     assert_eq!(reader.number(COUNT).await, 3);
     writer.assert_intact().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_reads_too_much_after_it_has_yielded_cannot_write() {
+    let cluster = Cluster::start().await;
+    let node = cluster.node("a");
+    let (writer, reader) = (node.open("db"), node.open("db"));
+    writer
+        .run("CREATE TABLE t (a); PRAGMA busy_timeout = 2000")
+        .await;
+
+    reader.run("BEGIN").await;
+    assert_eq!(reader.number(COUNT).await, 0);
+    writer.run(INSERT).await;
+    let long = format!("SELECT length('{}') AS n", "a".repeat(60_000));
+    for _ in 0..5 {
+        assert_eq!(reader.number(&long).await, 60_000);
+    }
+    reader.fails(INSERT, "locked").await;
+    reader.run("ROLLBACK").await;
+    assert_eq!(reader.number(COUNT).await, 1);
+}

@@ -33,7 +33,7 @@ pub(super) struct Executor<'a> {
     pub(super) lock: &'a mut Option<WriterLock>,
     /// Held during a statement or transaction without the lock.
     pub(super) reader: Option<Reader<'a>>,
-    locked_at: Instant,
+    pub(super) locked_at: Instant,
     reads: Reads,
     /// The transaction has given up the lock, and has not written since.
     has_yielded: bool,
@@ -152,6 +152,10 @@ impl<'a> Executor<'a> {
 
     /// Starts the transaction again on the latest commit, and fails unless it has the same results.
     fn repeat_reads(&mut self) -> Result<(), Error> {
+        // It has read too much since it gave up the lock, so its reads cannot be checked.
+        if self.reads.is_abandoned {
+            return Err(locked());
+        }
         self.execute_trusted("ROLLBACK")?;
         for read in &self.reads.all {
             let prepared = Batch::new(&self.database.connection, &read.sql).next();

@@ -77,6 +77,7 @@ impl<'a> Runner<'a> {
         self.executor.hooks.events.lock().publisher = job.publisher.take();
         if job.lock.is_some() {
             *self.executor.lock = job.lock.take();
+            self.executor.locked_at = Instant::now();
         }
         {
             let mut throttle = database.throttle.lock();
