@@ -13,7 +13,7 @@ use bytes::Bytes;
 use euston_shares::{Pool, Tenant};
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
-use queue::Queue;
+use queue::{BLOCK_BYTES, Queue};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
@@ -48,6 +48,19 @@ impl Spool {
     }
 }
 
+/// The next part of `source`. The `rest` of a large frame stays charged to its writer, which a copy would not. Cancelling
+/// loses nothing.
+async fn next_block(source: &mut Body, rest: &mut Bytes) -> Option<Result<Bytes, BoxError>> {
+    if rest.is_empty() {
+        match source.frame().await? {
+            Ok(frame) => *rest = frame.into_data().unwrap_or_default(),
+            Err(error) => return Some(Err(error)),
+        }
+    }
+    let bytes = rest.len().min(BLOCK_BYTES);
+    Some(Ok(rest.split_to(bytes)))
+}
+
 async fn pump(
     mut source: Body,
     mut queue: Queue,
@@ -57,6 +70,7 @@ async fn pump(
 ) {
     let (mut report, mut received) = (Some(report), 0);
     let mut settle = |outcome| report.take().map(|report| report.send(outcome));
+    let mut rest = Bytes::new();
     let failure = loop {
         tokio::select! {
             biased;
@@ -65,9 +79,8 @@ async fn pump(
                 Ok(data) => room.send(Ok(data)),
                 Err(error) => return room.send(Err(error.into())),
             },
-            frame = source.frame(), if !queue.is_full() => match frame {
-                Some(Ok(frame)) => {
-                    let data = frame.into_data().unwrap_or_default();
+            block = next_block(&mut source, &mut rest), if !queue.is_full() => match block {
+                Some(Ok(data)) => {
                     received += data.len() as u64;
                     queue.push(data).await;
                     if queue.is_full() {
@@ -79,7 +92,7 @@ async fn pump(
             },
         }
     };
-    drop(source);
+    drop((source, rest));
     if failure.is_none() {
         length.get_or_init(|| received);
     }

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
-/// Small frames are joined up to this size.
-const BLOCK_BYTES: usize = 64 << 10;
+/// Small frames are joined up to this size, and large ones are split.
+pub(super) const BLOCK_BYTES: usize = 64 << 10;
 /// Above this, the bytes in memory move to the file.
 const MEMORY_BYTES: usize = 512 << 10;
 

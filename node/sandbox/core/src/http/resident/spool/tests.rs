@@ -102,3 +102,13 @@ async fn frames_pass_at_once_and_either_side_can_end_the_body() {
         closed.await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_large_frame_is_not_copied_beyond_the_shares() {
+    let bytes = Bytes::from(vec![7_u8; 4 << 20]);
+    let frames = stream::iter([Ok(Frame::data(bytes.clone()))]);
+    let (body, filled) = spool(1 << 20, 0).start(StreamBody::new(frames).boxed_unsync());
+    filled.await.unwrap().unwrap();
+    assert!(!bytes.is_unique(), "the writer's frame is kept");
+    assert!(body.collect().await.unwrap().to_bytes() == bytes);
+}
