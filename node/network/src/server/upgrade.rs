@@ -2,12 +2,20 @@
 
 use crate::body::{Body, empty, plain};
 use crate::message;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either, select};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use hyper::body::Incoming;
 use hyper::upgrade::{self, OnUpgrade};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use std::io;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, split};
+
+/// How long a client may keep its side open after the server has closed. Until then, the connection counts towards limits
+/// and scaling.
+const HALF_CLOSED_MAX: Duration = Duration::from_secs(60);
 
 /// A client's request to change protocols.
 pub(crate) struct Upgrade {
@@ -54,10 +62,35 @@ impl Upgrade {
         Some(Box::pin(async move {
             // An error only means that one side disconnected.
             if let Ok((client, server)) = tokio::try_join!(client, server) {
-                let (mut client, mut server) = (TokioIo::new(client), TokioIo::new(server));
-                let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
+                let _ = copy_both_ways(TokioIo::new(client), TokioIo::new(server)).await;
             }
         }))
+    }
+}
+
+async fn copy_both_ways(
+    client: impl AsyncRead + AsyncWrite,
+    server: impl AsyncRead + AsyncWrite,
+) -> io::Result<()> {
+    let (mut from_client, mut to_client) = split(client);
+    let (mut from_server, mut to_server) = split(server);
+    let inward = pin!(async {
+        copy(&mut from_client, &mut to_server).await?;
+        to_server.shutdown().await
+    });
+    let outward = pin!(async {
+        copy(&mut from_server, &mut to_client).await?;
+        to_client.shutdown().await
+    });
+    match select(inward, outward).await {
+        Either::Left((ended, outward)) => {
+            ended?;
+            outward.await
+        }
+        Either::Right((ended, inward)) => {
+            ended?;
+            tokio::time::timeout(HALF_CLOSED_MAX, inward).await?
+        }
     }
 }
 
@@ -85,5 +118,23 @@ impl Switched {
         if let Some(relay) = relay {
             relay.await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, duplex};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_cannot_keep_a_connection_that_its_server_has_closed() {
+        let ((mut client, near), (far, mut server)) = (duplex(64), duplex(64));
+        server.write_all(b"bye").await.unwrap();
+        drop(server);
+        let ended = tokio::time::timeout(HALF_CLOSED_MAX * 2, copy_both_ways(near, far)).await;
+        assert_eq!(ended.unwrap().unwrap_err().kind(), io::ErrorKind::TimedOut);
+        let mut text = String::new();
+        client.read_to_string(&mut text).await.unwrap();
+        assert_eq!(text, "bye");
     }
 }
