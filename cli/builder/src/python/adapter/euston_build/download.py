@@ -14,7 +14,7 @@ from urllib.parse import unquote, urlsplit
 import certifi
 
 from .mirror import Settings
-from .system import BuildError
+from .system import BuildError, HashError
 
 DOWNLOAD_SECONDS_MAX = 120
 
@@ -36,7 +36,7 @@ def download(url: str, sha256: str | None, settings: Settings, listed_by: str = 
 
 def verified(content: bytes, sha256: str, name: str, listed_by: str) -> bytes:
     if hashlib.sha256(content).hexdigest() != sha256:
-        raise BuildError(f"{name} does not have the SHA-256 that {listed_by} lists")
+        raise HashError(f"{name} does not have the SHA-256 that {listed_by} lists")
     return content
 
 

@@ -11,6 +11,7 @@ from typing import Any
 
 from packaging.utils import canonicalize_name
 
+from . import poetry
 from .project import with_included
 from .requirements import read_toml
 from .system import BuildError
@@ -56,7 +57,7 @@ class Manifest:
         if project.get("dependencies") or "dependencies" in project.get("dynamic", ()) or self.groups:
             return next(iter(self.locks), None)
         try:
-            is_listed = bool(poetry_requirements(self.table("tool.poetry.dependencies")))
+            is_listed = bool(self.poetry_requirements(keeps_single=True))
         except BuildError:
             return None
         return next((lock for lock in self.locks if is_listed and lock.name == "poetry.lock"), None)
@@ -92,8 +93,15 @@ class Manifest:
 
     @property
     def requires_python(self) -> str:
-        poetry = self.table("tool.poetry.dependencies").get("python", "*")
-        return str(self.table("project").get("requires-python") or ",".join(poetry_specifier(part.strip()) for part in poetry.split(",")))
+        """Of Poetry's alternatives, this is the last."""
+        return poetry.specifiers(poetry.ALTERNATIVE.split(self.python_constraint)[-1])
+
+    @property
+    def python_constraint(self) -> str:
+        return str(self.table("project").get("requires-python") or self.table("tool.poetry.dependencies").get("python", "*"))
+
+    def poetry_requirements(self, keeps_single: bool) -> list[str]:
+        return poetry.requirements(self.table("tool.poetry.dependencies"), self.python_constraint, keeps_single)
 
 
 def read() -> Manifest:
@@ -109,30 +117,3 @@ def uv_lock(project: Path) -> Path:
             if any(fnmatch(project.relative_to(root).as_posix(), os.path.normpath(member)) for member in members):
                 return root / "uv.lock"
     return project / "uv.lock"
-
-
-def poetry_requirements(table: dict[str, Any]) -> list[str]:
-    """Translates [tool.poetry.dependencies]."""
-    lines = []
-    for name, value in table.items():
-        options = {"version": value} if isinstance(value, str) else value
-        if not isinstance(options, dict) or "version" not in options:
-            raise BuildError(f"pyproject.toml: {name} has no single version; export a requirements.txt with Poetry")
-        if name != "python" and not options.get("optional"):
-            extras = f"[{','.join(options['extras'])}]" if options.get("extras") else ""
-            marker = f"; {options['markers']}" if "markers" in options else ""
-            specifiers = ",".join(poetry_specifier(part.strip()) for part in options["version"].split(","))
-            lines.append(f"{name}{extras}{specifiers}{marker}")
-    return lines
-
-
-def poetry_specifier(text: str) -> str:
-    if text == "*":
-        return ""
-    found = re.fullmatch(r"([\^~])\s*((\d+(?:\.\d+)*).*)", text)
-    if not found:
-        return f"=={text}" if text[:1].isdigit() else text
-    numbers = [int(number) for number in found[3].split(".")]
-    last = len(numbers) - 1
-    fixed = min(1, last) if found[1] == "~" else next((at for at, number in enumerate(numbers) if number), last)
-    return f">={found[2]},<{'.'.join(map(str, [*numbers[:fixed], numbers[fixed] + 1]))}"

@@ -12,7 +12,7 @@ from typing import Any
 from . import choices
 from .native import origin, wheels
 from .requirements import Package, build_constraints, location
-from .system import BuildError, NativeCodeError, PackageError, cache, failure, remove
+from .system import BuildError, HashError, NativeCodeError, PackageError, cache, failure, remove
 from .toolchain import COMPONENTIZE_PY, PYTHON, Toolchain
 
 # Packages that fall back to Python code when their extension is missing.
@@ -64,6 +64,8 @@ def fetch_all(toolchain: Toolchain, targets: list[tuple[Package, Path]], state: 
     for target, found in origins.items():
         try:
             wheels.install(*origin.wheel(toolchain, found), target)
+        except HashError:
+            raise
         except BuildError as error:
             raise PackageError(str(error), [found.package.name]) from None
         remove_unused(target)
@@ -104,6 +106,8 @@ def fetch(toolchain: Toolchain, package: Package, target: Path, state: Path) -> 
     elif source.partition("#")[0].endswith(".whl"):
         install += ["--python-version", PYTHON]
     result = toolchain.uv([*install, f"{package.name} @ {source}" if "://" in source else source])
+    if result.returncode != 0 and "Hash mismatch" in result.stderr:
+        raise package.hash_error([line for line in result.stderr.splitlines() if line.strip()])
     if result.returncode != 0:
         raise PackageError(str(failure(f"cannot install {package.name} {package.version}; if it has native code, it cannot run", result)), [package.name])
 
@@ -130,7 +134,7 @@ def direct_source(package: Package, state: Path) -> str | None:
         inner = f"#subdirectory={vcs['subdirectory']}" if "subdirectory" in vcs else ""
         return f"{vcs['type']}+{vcs['url']}@{vcs['commit-id']}{inner}"
     if archive := entry.get("archive"):
-        return location(archive, state)
+        return verified(package, archive, state)
     return next((verified(package, wheel, state) for wheel in entry.get("wheels", []) if location(wheel, state).endswith("-none-any.whl")), None)
 
 

@@ -11,7 +11,7 @@ from packaging.utils import canonicalize_name
 
 from . import graph
 from .choices import Choices
-from .manifest import PYPROJECT, REQUIREMENTS, Manifest, poetry_requirements
+from .manifest import PYPROJECT, REQUIREMENTS, Manifest
 from .requirements import LEFT_OUT, MARKERS, Request, read_toml
 
 LINUX = MARKERS | {"sys_platform": "linux", "platform_system": "Linux"}
@@ -32,7 +32,7 @@ def request(project: Manifest, chosen: Choices) -> Request:
     if project.has_standard_dependencies:
         base = replace(base, files=[PYPROJECT])
     else:
-        base = replace(base, lines=poetry_requirements(project.table("tool.poetry.dependencies")))
+        base = replace(base, lines=project.poetry_requirements(keeps_single=not chosen.installs_project))
     locks = [project.lock] if chosen.installs_project and project.lock else project.locks
     versions = locked_versions(list(map(read_toml, locks)))
     if chosen.installs_project:
@@ -41,7 +41,11 @@ def request(project: Manifest, chosen: Choices) -> Request:
     if chosen.overridden & versions.keys():
         return replace(base, preferred=as_pylock(versions))
     pins = [f"{name}=={found[0]}" for name, found in versions.items() if len(found) == 1]
-    return replace(base, pins=[*base.pins, *pins], preferred=as_pylock(versions) if chosen.installs_project and versions else "")
+    if not chosen.installs_project:
+        # A dependency with several constraints has several locked versions, and so no pin.
+        listed = {canonicalize_name(name) for name, value in project.table("tool.poetry.dependencies").items() if isinstance(value, list)}
+        versions = {name: found for name, found in versions.items() if name in listed and not project.has_standard_dependencies}
+    return replace(base, pins=[*base.pins, *pins], preferred=as_pylock(versions) if versions else "")
 
 
 def markers(project: Manifest) -> dict[str, str]:

@@ -20,7 +20,7 @@ from . import choices
 from .mirror import without_credentials
 from .native import recipes, wheels
 from .project import with_included
-from .system import BuildError, PackageError, cached, failure, say, warn
+from .system import BuildError, HashError, PackageError, cached, failure, say, warn
 from .toolchain import PYTHON, Toolchain
 
 # Servers, their accelerators and development tools. Most are native, and a sandbox has no use for any.
@@ -59,6 +59,18 @@ class Package:
     entry: dict[str, Any]
     # Whether the project's lock names its files.
     is_frozen: bool = False
+
+    @property
+    def listed_by(self) -> str:
+        """The source of its files' hashes."""
+        return "uv.lock" if self.is_frozen else "the package index"
+
+    def hash_error(self, details: Sequence[str]) -> HashError:
+        lines = [f"a file of {self.name} {self.version} does not have the hash that {self.listed_by} lists:", *details]
+        lines.append("The file or its hash has changed, so check the package index or its mirror" + (", and the history of uv.lock." if self.is_frozen else "."))
+        if self.is_frozen:
+            lines.append(f"If you trust the new file, run `uv lock --upgrade-package {self.name}=={self.version}`")
+        return HashError("\n  ".join(lines))
 
 
 @dataclass(frozen=True)

@@ -12,7 +12,7 @@ from pathlib import Path
 from packaging.requirements import InvalidRequirement
 from packaging.specifiers import SpecifierSet
 
-from . import choices, frozen, graph, manifest, plan, survey
+from . import choices, frozen, graph, manifest, plan, staleness, survey
 from .choices import TABLE, Choices
 from .graph import Graph
 from .manifest import Manifest
@@ -60,6 +60,7 @@ class Resolution:
 
 def resolve(toolchain: Toolchain, state: Path) -> Resolution:
     project, chosen = manifest.read(), choices.read()
+    check_lock(project, chosen)
     try:
         with Resolution([], {}).explained():
             packages, request = choose(toolchain, state, project, chosen)
@@ -70,7 +71,6 @@ def resolve(toolchain: Toolchain, state: Path) -> Resolution:
     compare(toolchain, state / "compared", project, chosen, packages)
     if any(package.is_frozen for package in packages.values()):
         packages = frozen.from_mirror(toolchain, state, packages)
-        check_lock(project)
         found = graph.parse(frozen.export(toolchain, project.locks[0], state / "locked.txt").read_text(encoding="utf-8"), request.markers)
     else:
         found = survey.run(toolchain, state, request, packages)
@@ -79,6 +79,7 @@ def resolve(toolchain: Toolchain, state: Path) -> Resolution:
     unused = {*dropped, *(chains.keys() - found.chains([*request.excludes, *dropped]).keys())}
     result = supported(toolchain, state, {name: package for name, package in packages.items() if name not in unused})
     report_left_out([name for name in chains if (name in LEFT_OUT or name in dropped) and name not in chosen.omit], chains, chosen)
+    report_omitted(found, {*request.excludes, *unused, *found.others, *(found.parents.keys() - chains.keys())}, project, chosen)
     report_unmatched({*found.parents, *found.others, *(package.name for package in result)}, project, chosen)
     if absent := sorted(set(chosen.compile) - {package.name for package in result}):
         warn(f"`compile` under {TABLE} names {', '.join(absent)}, which the image does not get")
@@ -122,6 +123,14 @@ def report_left_out(names: list[str], chains: dict[str, list[str]], chosen: Choi
         say(f"Leaving out servers, accelerators and development tools: {', '.join(others)}")
 
 
+def report_omitted(found: Graph, absent: set[str], project: Manifest, chosen: Choices) -> None:
+    """`omit` exists for required packages, so this is not a warning. The requirements of `absent` packages do not count."""
+    for name in chosen.omit:
+        users = sorted(user for user in found.parents.get(name, ()) if user == project.name or user not in absent)
+        if users and name != project.name:
+            say(f"Omitting {name}, which is required by {', '.join(users)}")
+
+
 def report_unmatched(names: set[str], project: Manifest, chosen: Choices) -> None:
     names = {*names, project.name, *(rule["adds"] for name, rule in recipes.read("versions")["companions"].items() if name in names)}
     build_tools = BUILD_TOOLS | names_of(project.table("build-system").get("requires", []))
@@ -138,10 +147,15 @@ def names_of(requirements: list[str]) -> set[str]:
     return names
 
 
-def check_lock(project: Manifest) -> None:
-    locked = {entry["name"] for entry in read_toml(project.locks[0]).get("package", [])}
-    if missing := names_of(project.table("project").get("dependencies", [])) - locked:
-        warn(f"the image lacks {', '.join(sorted(missing))}, because uv.lock is older than pyproject.toml; run `uv lock`")
+def check_lock(project: Manifest, chosen: Choices) -> None:
+    """Fails if the image would lack a requirement. A build that resolves pyproject.toml again only warns."""
+    if not (lock := project.lock) or lock.name != "uv.lock":
+        return
+    if unmet := staleness.unmet(project, lock, plan.markers(project), {*LEFT_OUT, *chosen.omit}):
+        message = f"uv.lock is older than pyproject.toml, and lacks {', '.join(unmet)}; run `uv lock`"
+        if chosen.installs_project and SpecifierSet(read_toml(lock).get("requires-python", "")).contains(PYTHON):
+            raise BuildError(message)
+        warn(message)
 
 
 def compare(toolchain: Toolchain, state: Path, project: Manifest, chosen: Choices, packages: dict[str, Package] | None) -> None:

@@ -19,6 +19,10 @@ class BuildError(Exception):
     """A failure whose message tells the user what to do."""
 
 
+class HashError(BuildError):
+    """A file differs from the one that was listed. Neither omitting nor compiling its package is the remedy."""
+
+
 class PackageError(BuildError):
     """A failure that omitting the packages of `names` would avoid."""
 

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from euston import _columns, _sql
-from euston_build import choices, graph
+from euston_build import choices, graph, poetry
 from euston_build.native import driver
 from euston_build.requirements import MARKERS
 from euston_build.system import BuildError
@@ -24,6 +24,8 @@ def check(data: bytes) -> None:
         assert set(ciphers.select(text)) <= ciphers.SUITES.keys()
     with contextlib.suppress(BuildError):
         choices.parse(text)
+    with contextlib.suppress(BuildError):
+        assert len(poetry.requirements({"x": [{"version": text, "python": text}, {"version": "1", "platform": text}]})) <= 2
     assert all(chain[-1] == name for name, chain in graph.parse(text, MARKERS).chains().items())
     assert driver.PROVIDED.isdisjoint(driver.parse(text.replace("\0", "").split(" "), Path.cwd()).libraries)
     # A fuzzer would not find the header's checksum.
@@ -47,7 +49,7 @@ def check(data: bytes) -> None:
 if __name__ == "__main__":
     import atheris
 
-    for module in (_columns, _sql, certificates, choices, ciphers, command_line, driver, graph, headers, wal):
+    for module in (_columns, _sql, certificates, choices, ciphers, command_line, driver, graph, headers, poetry, wal):
         for function in vars(module).values():
             if hasattr(function := getattr(function, "__wrapped__", function), "__code__"):
                 atheris.instrument_func(function)

@@ -1,10 +1,11 @@
 import json
+import random
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from euston_build import listing, manifest, packages, requirements
+from euston_build import listing, packages, poetry, requirements
 from euston_build.project import Entry, parse_entry, with_included
 from euston_build.system import ADAPTER, BuildError
 
@@ -72,11 +73,25 @@ def test_a_build_needs_a_valid_list_of_files(home, text):
         ("~=1.2", "x~=1.2"),
         ("1.2.*", "x==1.2.*"),
         ("*", "x"),
+        (">= 1.2 <2", "x>=1.2,<2"),
+        ([{"version": "1", "python": "<3.10"}, {"version": "^2", "python": "^3.10"}], "x>=2,<3"),
+        ([{"git": "https://git.example/x", "python": "~2.7 || ~3.9"}, {"version": "2", "python": "3.13 || 3.14"}], "x==2"),
+        ([{"version": "1", "platform": "darwin"}, {"version": "2", "platform": "!=darwin", "markers": "os_name == 'posix'"}], "x==2; os_name == 'posix'"),
         ({"version": ">=1, <3", "extras": ["a"]}, "x[a]>=1,<3"),
     ],
 )
 def test_poetry_constraints_keep_their_meaning(value, expected):
-    assert manifest.poetry_requirements({"python": "^3.9", "x": value, "y": {"version": "1", "optional": True}}) == [expected]
+    assert poetry.requirements({"python": "^3.9", "x": value, "y": {"version": "1", "optional": True}}) == [expected]
+
+
+def test_a_poetry_constraint_on_python_is_understood_or_refused():
+    generator = random.Random(1)
+    for _ in range(3000):
+        text = "".join(generator.choices([*"^~<>=!*|, .a", "3", "3.14", "==="], k=generator.randint(0, 5)))
+        try:
+            assert poetry.requirements({"x": [{"version": "1", "python": text}]}) in ([], ["x==1"])
+        except BuildError as error:
+            assert repr(text) in str(error)
 
 
 def test_markers_are_evaluated_for_wasi():

@@ -3,11 +3,13 @@
 import copy
 import json
 import random
+import re
 from pathlib import Path
 
 import pytest
 from conftest import Index
 from euston_build import check, graph, mirror, packages, resolution
+from euston_build.native import wheels
 from euston_build.requirements import MARKERS, STATE
 from euston_build.system import BuildError
 from euston_build.toolchain import Toolchain
@@ -85,18 +87,104 @@ def test_an_empty_lock_does_not_hide_the_requirements(project: Project) -> None:
 
 
 def test_the_packages_are_those_of_uv_sync(project: Project, home: Path) -> None:
-    for name in ("tool", "extra", "served", "windows", "late"):
+    for name in ("tool", "extra", "served", "windows"):
         project.index.add(name)
     project.index.add("plugin", metadata="Requires-Dist: shop\n")
     more = "optional-dependencies.more = ['extra']\n[dependency-groups]\ndev = ['tool']\nserve = ['served']\n[tool.uv]\ndefault-groups = 'all'\n"
     project.declare("plugin", "windows; os_name == 'nt'", more=more)
     project.lock()
-    project.declare("plugin", "late", more=more)
     project.monkeypatch.setenv("UV_PROJECT_ENVIRONMENT", str(home / "venv"))
     assert project.tools.uv_once(["sync", "--frozen", "--no-dev"]).returncode == 0
     synced = " ".join(sorted(path.stem.replace("-", "") for path in home.glob("venv/lib/*/site-packages/*.dist-info")))
     assert project.resolve() == synced == "plugin1 served1"
-    assert "the image lacks late, because uv.lock is older" in project.said
+
+
+@pytest.mark.parametrize(
+    ("locked", "declared", "unmet"),
+    [
+        ([], ["queue"], "queue"),
+        (["queue"], ["queue", "Wire"], "Wire"),
+        (["queue"], ["queue[fast]"], "queue[fast]"),
+        (["queue"], ["queue>=2"], "queue>=2"),
+        (["queue; os_name == 'nt'"], ["queue"], "queue"),
+        (["queue"], ["queue", "speed"], "speed"),
+        (["queue"], ["Queue>=1", "wire; os_name == 'nt'", "gunicorn"], ""),
+    ],
+)
+def test_a_lock_that_lacks_a_requirement_is_refused(project: Project, locked: list[str], declared: list[str], unmet: str) -> None:
+    project.index.add("queue", metadata="Requires-Dist: wire\nProvides-Extra: fast\nRequires-Dist: speed; extra == 'fast'\n")
+    for name in ("wire", "speed", "gunicorn"):
+        project.index.add(name)
+    more = "optional-dependencies.more = ['speed']" if locked else ""
+    project.declare(*locked, more=more)
+    project.lock()
+    project.index.add("queue", version="2")
+    project.declare(*declared, more=more)
+    if unmet:
+        with pytest.raises(BuildError, match=re.escape(f"lacks {unmet}; run `uv lock`")):
+            project.resolve()
+        project.lock()
+    assert "queue" in project.resolve() and "warning" not in project.said
+
+
+def test_a_stale_lock_causes_only_a_warning_without_the_setting(project: Project) -> None:
+    project.require("uv.lock")
+    project.index.add("late")
+    project.declare("queue", "late")
+    assert project.resolve("dependencies") == "late1 queue1 wire1"
+    assert "warning: uv.lock is older than pyproject.toml, and lacks late; run `uv lock`" in project.said
+
+
+def test_a_lock_must_cover_default_groups_and_the_workspace(project: Project) -> None:
+    def declare(*added: str) -> None:
+        groups = f"[dependency-groups]\ndev = {list(added[:1])}\nbase = {list(added[1:2])}\nWeb_App = [{{include-group = 'base'}}]\n"
+        project.declare("lib[Fast]>=9", more=f"{groups}[tool.uv]\ndefault-groups = ['Web_App']\nworkspace.members = ['lib']\nsources.lib.workspace = true")
+        Path("lib/pyproject.toml").write_text(f"[project]\nname = 'lib'\nversion = '1'\ndependencies = {list(added[2:3])}\noptional-dependencies.fast = {list(added[3:])}")
+
+    names = ["tool", "served", "wire", "speed"]
+    for name in names:
+        project.index.add(name)
+    Path("lib").mkdir()
+    declare()
+    project.lock()
+    declare(*names)
+    with pytest.raises(BuildError, match=re.escape("lacks served, wire (for lib), speed (for lib);")):
+        project.resolve()
+    project.lock()
+    assert project.resolve().endswith("served1 speed1 wire1")
+
+
+def test_a_lock_must_cover_the_file_of_dynamic_dependencies(project: Project) -> None:
+    project.require("uv.lock")
+    dynamic = "dynamic = ['dependencies']\n[tool.setuptools.dynamic]\ndependencies.file = 'base.in'"
+    Path("pyproject.toml").write_text(f"[project]\nname = 'shop'\nversion = '1'\n{dynamic}")
+    Path("base.in").write_text("# Packages\nqueue\nlate # new\n")
+    with pytest.raises(BuildError, match="lacks late;"):
+        project.resolve()
+
+
+@pytest.mark.parametrize("install", ["project", "dependencies"])
+@pytest.mark.parametrize(("python", "newer"), [("^3.9", ">=3.11"), (">=3.9,<3.13", ">=3.11,<3.13")])
+def test_poetry_chooses_among_constraints_by_the_version_of_python(project: Project, install: str, python: str, newer: str) -> None:
+    for name, version in (("queue", "1"), ("queue", "2"), ("queue", "2.1"), ("backport", "1")):
+        project.index.add(name, version=version)
+    constraints = f"[{{version = '^1', python = '<3.11'}}, {{version = '^2', python = '{newer}'}}]"
+    Path("pyproject.toml").write_text(POETRY.replace("'*'", constraints) + f"python = '{python}'\nbackport = {{version = '1', python = '<3.11'}}")
+    Path("poetry.lock").write_text("".join(f"[[package]]\nname = 'queue'\nversion = '{version}'\n" for version in "12"))
+    assert project.resolve(install) == ("queue2" if install == "project" else "backport1 queue2")
+
+
+@pytest.mark.parametrize("is_locked", [False, True])
+def test_the_build_names_what_requires_an_omitted_package(project: Project, is_locked: bool) -> None:
+    project.index.add("wire")
+    for name in ("queue", "mail", "jobs"):
+        project.index.add(name, metadata="Requires-Dist: wire\n")
+    project.declare("queue", "mail", "jobs")
+    if is_locked:
+        project.lock()
+    assert project.resolve(omit=["wire", "jobs"]) == "mail1 queue1" and "warning" not in project.said
+    assert "Omitting wire, which is required by mail, queue\n" in project.said
+    assert f"Omitting jobs, which is required by {'shop' if is_locked else 'pyproject.toml'}\n" in project.said
 
 
 def test_a_package_may_require_a_project_without_a_lock(project: Project) -> None:
@@ -192,11 +280,41 @@ def test_a_file_must_have_the_hash_of_the_lock(project: Project, home: Path, is_
     project.resolve()
     (package,) = project.packages
     project.monkeypatch.setenv("UV_NO_CACHE", "1")
-    with pytest.raises(BuildError, match="Hash mismatch"):
+    with pytest.raises(BuildError, match="a file of queue 1 does not have the hash that uv.lock lists"):
         packages.fetch(project.tools, package, home / "target", STATE)
     project.index.files = original
     packages.fetch(project.tools, package, home / "target", STATE)
     assert (home / "target/queue.py").read_text() == "original"
+
+
+@pytest.mark.parametrize("kind", ["wheel", "url", "wasi", "source"])
+def test_the_error_for_a_changed_file_has_a_remedy_that_works(project: Project, home: Path, kind: str) -> None:
+    def publish(code: str) -> None:
+        project.index.files.clear()
+        project.index.add("queue", code, native=kind == "source", pyproject=f"# {code}" if kind == "source" else None)
+        if kind == "wasi":
+            project.index.files = {path.replace("py3-none-any", wheels.TAG): body.replace(b"py3-none-any.whl", f"{wheels.TAG}.whl".encode()) for path, body in project.index.files.items()}
+
+    def fetch() -> None:
+        project.resolve(compile=["queue"] if kind == "source" else [])
+        with resolution.Resolution([], {}).explained():
+            packages.fetch_all(project.tools, [(project.packages[0], home / "target")], STATE)
+
+    project.monkeypatch.setenv("UV_NO_CACHE", "1")
+    project.monkeypatch.setattr("euston_build.native.steps.missing_tools", lambda _: "")
+    (home / ".netrc").write_text("machine 127.0.0.1 login user password p@ss")
+    publish("original")
+    project.declare(f"queue @ {project.index.origin}/queue-1-py3-none-any.whl" if kind == "url" else "queue")
+    project.lock()
+    publish("changed")
+    with pytest.raises(BuildError, match="^a file of queue 1 does not have the hash that uv.lock lists") as raised:
+        fetch()
+    assert not re.search("omit|native|wheels/", str(raised.value))
+    remedy = project.tools.uv_once(str(raised.value).rpartition("run `uv ")[2].rstrip("`").split())
+    assert remedy.returncode == 0, remedy.stderr
+    if kind != "source":
+        fetch()
+        assert (home / "target/queue.py").read_text() == "changed"
 
 
 def test_a_mirror_supplies_the_files_that_a_lock_has_from_pypi(project: Project, home: Path) -> None:

@@ -12,7 +12,7 @@ from .. import choices
 from ..component import standard_library
 from ..download import download
 from ..requirements import Package, location
-from ..system import BuildError, cache, cached, temporary_directory
+from ..system import BuildError, HashError, cache, cached, temporary_directory
 from ..toolchain import Toolchain
 from . import derived, recipes, sources, steps, wheels
 
@@ -67,13 +67,22 @@ def find(package: Package, state: Path) -> Origin | None:
     return describe(sdist, sdist.get("hashes", {}), recipe)
 
 
+def content(toolchain: Toolchain, package: Package, url: str, sha256: str | None) -> bytes:
+    try:
+        return download(url, sha256, toolchain.mirror.settings, package.listed_by)
+    except HashError as error:
+        raise package.hash_error([str(error)]) from None
+
+
 def obstacle(toolchain: Toolchain, package: Package, state: Path) -> str:
     """Why naming the package in euston.toml would not help. None of its code runs."""
     if not (sdist := package.entry.get("sdist")):
         return "the package index has no source package of it"
     try:
-        archive = download(location(sdist, state), sdist.get("hashes", {}).get("sha256"), toolchain.mirror.settings)
+        archive = content(toolchain, package, location(sdist, state), sdist.get("hashes", {}).get("sha256"))
         return derived.obstacle(package.name, sources.pyproject(archive))
+    except HashError:
+        raise
     except BuildError as error:
         return str(error)
 
@@ -82,7 +91,7 @@ def wheel(toolchain: Toolchain, origin: Origin) -> tuple[str, bytes]:
     """Returns the file's name and content."""
     package, recipe = origin.package, origin.recipe
     if recipe is None:
-        return file_name(origin.url), download(origin.url, origin.sha256, toolchain.mirror.settings)
+        return file_name(origin.url), content(toolchain, package, origin.url, origin.sha256)
 
     def headers() -> Path:
         return sources.python_headers(standard_library(toolchain))
@@ -91,7 +100,7 @@ def wheel(toolchain: Toolchain, origin: Origin) -> tuple[str, bytes]:
         if missing := steps.missing_tools(recipe):
             raise BuildError(f"it needs {missing}")
         with temporary_directory() as work:
-            source, root = sources.unpack(download(origin.url, origin.sha256, toolchain.mirror.settings), Path(work)), Path(work, "root")
+            source, root = sources.unpack(content(toolchain, package, origin.url, origin.sha256), Path(work)), Path(work, "root")
             if recipe.own_build:
                 derived.build(toolchain, package, recipe, source, root, headers)
             else:
@@ -102,6 +111,8 @@ def wheel(toolchain: Toolchain, origin: Origin) -> tuple[str, bytes]:
 
     try:
         path = next(cached(origin.entry, fill).iterdir())
+    except HashError:
+        raise
     except BuildError as error:
         raise BuildError(f"cannot compile {package.name} {package.version}: {error}\n  A WASI wheel in the project's wheels/ needs no compilation.") from None
     return path.name, path.read_bytes()
