@@ -14,6 +14,7 @@ export interface Names {
   /** See patterns.ts. */
   classes: Record<string, string>;
   packageVariables: Record<string, string>;
+  entryDefaults: Record<string, string>;
   members: Member[];
   /** Whether the project has code that starts a server, for an application with either method. */
   startsServer: { fetch: boolean; listen: boolean };

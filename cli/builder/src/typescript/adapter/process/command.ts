@@ -4,7 +4,7 @@ import { posix } from "node:path";
 
 interface Scripts {
   scripts: Record<string, string | undefined>;
-  /** The name and version in package.json, as npm passes them to a script. */
+  /** The fields of package.json that npm passes to a script. */
   packageVariables?: Record<string, string>;
 }
 
@@ -16,6 +16,8 @@ export interface Member extends Scripts {
 /** Has the scripts of the package at the top. */
 export interface Project extends Scripts {
   entry: string;
+  /** The variables that `npm start` would set for the entry. */
+  entryDefaults?: Record<string, string>;
   bins: Record<string, string | undefined>;
   members?: Member[];
   /** The ID of the module at a path, which is absolute or starts at the project's top. */
@@ -35,6 +37,8 @@ export interface Command {
   /** From `--require` and `--import`. */
   preloads: string[];
   variables: [string, string][];
+  /** The container's variables take precedence over these. */
+  defaults?: Record<string, string>;
   /** Where it starts, relative to the project's top. Unset for the entry's package. */
   directory?: string;
 }
@@ -135,5 +139,5 @@ function fromWords([first, ...rest]: string[], project: Place, depth: number): C
 
 /** Arguments that begin with an option are the entry's. */
 export function interpret(args: string[], project: Project): Command {
-  return args.length === 0 || args[0].startsWith("-") ? { program: { id: project.entry }, args, preloads: [], variables: [] } : fromWords(args, { ...project, directory: ".", top: project }, 0);
+  return args.length === 0 || args[0].startsWith("-") ? { program: { id: project.entry }, args, preloads: [], variables: [], defaults: project.entryDefaults } : fromWords(args, { ...project, directory: ".", top: project }, 0);
 }

@@ -108,9 +108,9 @@ function failStart(error: unknown): void {
 
 function start(): void {
   const words = getArguments().slice(1);
-  const { program, args, preloads, variables, directory } = readCommand(words);
+  const { program, args, preloads, variables, defaults = {}, directory } = readCommand(words);
   if (directory !== undefined) working.directory = resolve("/app", directory);
-  const environment = addVariables([...containerVariables(), ...variables]);
+  const environment = addVariables([...Object.entries(defaults), ...containerVariables(), ...variables]);
   const isEntry = "id" in program && program.id === settings.entry;
   isService = isEntry && settings.hasServer && (args.length === 0 || args.length === words.length);
   setDefaultLocale(environment);

@@ -124,6 +124,11 @@ test("a script starts in the package that its manager's option names", () => {
   assert.throws(() => interpret(["npm", "start", "-w", "web"], project), /no package "web"/);
 });
 
+test("only the entry gets the variables of the start script", () => {
+  const project = { entry: "a.js", entryDefaults: { npm_package_version: "1" }, bins: {}, scripts: {}, find: (path: string) => path };
+  assert.deepEqual([[], ["--port", "80"], ["node", "seed.js"]].map((args) => interpret(args, project).defaults), [project.entryDefaults, project.entryDefaults, undefined]);
+});
+
 test("statements and parameters are found as by SQLite", async () => {
   const db = new (await initSqlJs()).Database().run("CREATE TABLE t (a)");
   const terms = [",?", ",?2", ",:a", ",@a", ",$é", ",';?'''", ',1 AS "?;"', ",1 AS [;:b]", ",1 AS a$b", "/* ;? */", "--;?\n"];

@@ -7,11 +7,12 @@ import { ADAPTER, digest, readIfPresent } from "../install.mjs";
 import { installIntl, intlDigest } from "../intl/pack.mjs";
 import { COMPONENT_FILES } from "../nest.mjs";
 import { INSTALLED } from "../packages/state.mjs";
-import { say } from "../report.mjs";
+import { say, warn } from "../report.mjs";
 import { packageSettings } from "../settings.mjs";
 import { Graph } from "./graph.mjs";
 import { plan } from "./plan.mjs";
 import { NO_READS, snapshot } from "./snapshot.mjs";
+import { mentioned, startVariables } from "./variables.mjs";
 
 const SHARED_STAMP = ".euston/typescript-shared";
 const READS = ".euston/typescript-variables";
@@ -50,6 +51,18 @@ function readersDigest(readers, listing) {
   return packageSettings().followsProject ? digest(copiedFiles(readers, listing).map((path) => digest(path, readFileSync(path))).join()) : "";
 }
 
+/**
+ * The variables of `npm start` for the entry. A released project gets a warning in their place.
+ * @param {import("../packages/workspace.mjs").Layout} layout @param {string[]} modules The project's. @param {string[]} variables The deployment's.
+ */
+function entryDefaults(layout, modules, variables) {
+  const defaults = startVariables(layout);
+  if (packageSettings().followsProject) return defaults;
+  const unset = mentioned(Object.keys(defaults).filter((name) => !variables.includes(name)), modules.map(readIfPresent));
+  if (unset.length > 0) warn(`the project uses ${unset.join(", ")}, which \`npm start\` sets. The entry gets such variables only with \`install = "project"\` under [packages] in euston.toml`);
+  return {};
+}
+
 /** Runs `make` unless the result was made from the same inputs. @param {string} result @param {string} stamp @param {() => string} inputs @param {() => unknown} make */
 async function unlessCurrent(result, stamp, inputs, make) {
   if (existsSync(join(OUTPUT, result)) && readIfPresent(stamp) === inputs()) return;
@@ -81,11 +94,12 @@ export async function buildProcess(given, layout, listing, toolchain, load, vari
 
   mkdirSync(OUTPUT, { recursive: true });
   const hasIntl = planned.needsIntl || variables.includes("TZ");
+  const defaults = entryDefaults(layout, project.filter((path) => planned.certain.includes(path)), variables);
   const settings = {
     entry,
     directory: join("/app", layout.start),
     // Its value is usually the default, which a container checks when it starts.
-    variables: variables.filter((name) => name !== "NODE_ENV"),
+    variables: [...new Set([...variables, ...Object.keys(defaults)])].filter((name) => name !== "NODE_ENV"),
     preload,
     interfaces,
     hasSockets: needsSockets || variables.includes("NODE_EXTRA_CA_CERTS"),
@@ -116,6 +130,6 @@ export async function buildProcess(given, layout, listing, toolchain, load, vari
   const left = new Set([...optional].filter((path) => !graph.units.has(path)));
   if (left.size > 0) say(`.dockerignore excludes ${[...left].slice(0, NAMED_MAX).join(", ")}${left.size > NAMED_MAX ? ` and ${left.size - NAMED_MAX} more` : ""}`);
   copyProject(files.filter((path) => !left.has(path)), directories);
-  writeArchive("files/compiled", graph, project, names);
+  writeArchive("files/compiled", graph, project, { ...names, entryDefaults: defaults });
   return planned.certain;
 }

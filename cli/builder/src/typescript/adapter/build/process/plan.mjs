@@ -6,9 +6,11 @@ import { manifestIn } from "../install.mjs";
 import { isNative, MISSING_MODULES, NATIVE_PASSWORDS, NEEDS_WEBSOCKETS, packageName, VIEW_ENGINES } from "../modules.mjs";
 import { dependenciesOf } from "../packages/workspace.mjs";
 import { BuildError, say, warn } from "../report.mjs";
+import { packageSettings } from "../settings.mjs";
 import { INTERFACE, isOwn, LOADERS } from "../sources.mjs";
 import { computedImports, packageDirectory } from "./computed.mjs";
 import { isFile } from "./graph.mjs";
+import { packageVariables } from "./variables.mjs";
 
 /** @typedef {import("./graph.mjs").Graph} Graph */
 /** @typedef {Awaited<ReturnType<typeof plan>>} Plan */
@@ -118,8 +120,8 @@ function commandWords({ start, packages }, commands) {
 }
 
 /** The `Scripts` of process/command.ts. @param {import("../packages/workspace.mjs").Package} one */
-function scriptsOf({ manifest: { scripts = {}, name, version } }) {
-  return { scripts, packageVariables: { npm_package_name: name, npm_package_version: version } };
+function scriptsOf(one) {
+  return { scripts: one.manifest.scripts ?? {}, packageVariables: packageVariables(one, packageSettings().followsProject) };
 }
 
 /** @param {Graph} graph @param {string} entry @param {import("../packages/workspace.mjs").Layout} layout @param {string[][]} commands Those of euston.toml. */
