@@ -10,7 +10,7 @@ import sys
 import certifi
 import fuzz
 import pytest
-from euston_guest.process import certificates, ciphers
+from euston_guest.process import absent, certificates, ciphers
 from euston_guest.process.command_line import Run, Serve, UsageError, parse
 from euston_guest.process.headers import format_headers, parse_headers
 from euston_guest.process.preload import Preloader
@@ -125,3 +125,14 @@ def test_a_library_is_imported_again_if_an_input_has_changed(preload, change, tm
         (tmp_path / "late").touch()
     outer = importlib.import_module("outer")
     assert (outer is not kept) == outer.inner.SEEN == bool(change) and outer.inner is sys.modules["inner"]
+
+
+@pytest.mark.parametrize("source", ["ctypes.sizeof(0)", "try: import _multiprocessing\nexcept KeyError: pass"])
+@pytest.mark.parametrize(("caller", "has_remedy"), [("billiard.pool", True), ("shop", False)])
+def test_a_process_pool_fails_with_the_remedy(source, caller, has_remedy, monkeypatch):
+    monkeypatch.delitem(sys.modules, "_multiprocessing", raising=False)
+    monkeypatch.setattr(sys, "meta_path", [absent.Finder(), *sys.meta_path])
+    monkeypatch.setattr(absent, "STANDARD_LIBRARY", "/")
+    with pytest.raises(ImportError) as failure:
+        exec(source, {"__name__": caller, "ctypes": absent.Module("ctypes")})
+    assert ("--pool threads" in str(failure.value)) == has_remedy

@@ -15,6 +15,13 @@ NAMES = set("bz2 ctypes ctypes.util ctypes.wintypes lzma mmap pty resource syslo
 IMPORT, HANDLE, EXIT_WITH = (dis.opmap[name] for name in ("IMPORT_NAME", "PUSH_EXC_INFO", "WITH_EXCEPT_START"))
 # The build observes `__import__`.
 MACHINERY = ("importlib", "importlib._bootstrap", "importlib._bootstrap_external", "euston_guest.inputs.spy")
+# These packages manage child processes. They need absent modules before they try to start one.
+PROCESS_PACKAGES = ("multiprocessing", "billiard")
+NO_PROCESSES = ". There are no child processes, so use threads; for a Celery worker, add `--pool threads` or `--pool solo`"
+
+
+def remedy(caller: FrameType) -> str:
+    return NO_PROCESSES if str(caller.f_globals.get("__name__")).partition(".")[0] in PROCESS_PACKAGES else ""
 
 
 class AbsentError(ImportError, NotImplementedError):
@@ -25,7 +32,7 @@ class Member(type):
     """A class, so that it can appear in annotations, `isinstance`, `except` and lists of base classes."""
 
     def refuse(cls, *_args: object, **_options: object) -> NoReturn:
-        raise AbsentError(f"{cls.__name__} is not available in WebAssembly")
+        raise AbsentError(f"{cls.__name__} is not available in WebAssembly{remedy(sys._getframe(1))}")
 
     def __getattr__(cls, name: str) -> Any:
         return member(cls.__name__, name)
@@ -61,7 +68,7 @@ def check_importer(name: str, caller: FrameType) -> None:
     code, at = frame.f_code, frame.f_lasti
     is_import = frame is not caller or code.co_code[at] == IMPORT
     if is_import and is_in_try(code, at):
-        raise ModuleNotFoundError(f"No module named {name!r}", name=name)
+        raise ModuleNotFoundError(f"No module named {name!r}{remedy(frame)}", name=name)
 
 
 class Module(ModuleType):
