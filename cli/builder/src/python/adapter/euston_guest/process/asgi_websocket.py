@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import contextvars
 import socket
 import sys
 import traceback
@@ -12,8 +13,8 @@ from wsproto import WSConnection, events
 from wsproto.connection import ConnectionState, ConnectionType
 from wsproto.utilities import RemoteProtocolError
 
-from ..protocol import AsgiApp, Message
-from ..protocol import ClientDisconnected
+from ..protocol import AsgiApp, ClientDisconnected, Message
+from .exchange import CURRENT, Exchange
 from .upgrades import CLOSE_SECONDS, GOING_AWAY, HEAD_BYTES_MAX, HEAD_END, Handshake
 
 # These are uvicorn's defaults.
@@ -24,8 +25,14 @@ QUEUE_SHUT_DOWN = vars(asyncio)["QueueShutDown"]
 NORMAL, ABNORMAL, TOO_BIG, SERVER_ERROR = 1000, 1006, 1009, 1011
 
 
+class WebSocketExchange(Exchange):
+    """It only owns the application's transactions. The node does not know it."""
+
+    is_started = is_released = True
+
+
 class WebSocket:
-    # The task that reads frames, once the application has accepted.
+    # The task that reads frames. It starts with the application, because the client may leave before the handshake's response.
     reading: "asyncio.Task[None] | None" = None
     has_request = False
     # The message `websocket.disconnect`, once the connection has ended.
@@ -46,7 +53,9 @@ class WebSocket:
             del scope["method"]
             scope.update(type="websocket", scheme="wss" if handshake.is_https else "ws", subprotocols=request.subprotocols)
             scope.update(asgi={"version": "3.0", "spec_version": "2.4"}, extensions={"websocket.http.response": {}})
-            await self.call(app, scope)
+            CURRENT.set(exchange := WebSocketExchange(handshake))
+            exchange.loop = asyncio.get_running_loop()
+            await self.call(app, scope, exchange)
         except RemoteProtocolError as error:
             self.write(error.event_hint or events.RejectConnection())
         except (OSError, EOFError, asyncio.LimitOverrunError):
@@ -60,12 +69,14 @@ class WebSocket:
             except OSError:
                 self.writer.transport.abort()
 
-    async def call(self, app: AsgiApp, scope: Message) -> None:
+    async def call(self, app: AsgiApp, scope: Message, exchange: Exchange) -> None:
         self.has_request = True
         if self.ending:
             self.close()
             return
         self.messages.put_nowait({"type": "websocket.connect"})
+        # The task must not delay the rollback of the application's transactions.
+        self.reading = asyncio.create_task(self.read_frames(), context=contextvars.Context())
         code = NORMAL
         try:
             await app(scope, self.receive, self.send)
@@ -76,8 +87,10 @@ class WebSocket:
         except (Exception, SystemExit):
             code = SERVER_ERROR
             print(f"the WebSocket {scope['path']} failed:\n{traceback.format_exc()}", end="", file=sys.stderr)
+        finally:
+            exchange.end()
         self.close(code, status=500)
-        if self.reading:
+        if self.protocol.state is ConnectionState.LOCAL_CLOSING:
             await asyncio.wait([self.reading], timeout=CLOSE_SECONDS)
 
     def write(self, event: events.Event) -> None:
@@ -115,7 +128,6 @@ class WebSocket:
             self.close(message.get("code") or NORMAL, message.get("reason") or "", status=403)
         elif kind == "websocket.accept" and state is ConnectionState.CONNECTING:
             self.write(events.AcceptConnection(message.get("subprotocol"), extra_headers=headers))
-            self.reading = asyncio.create_task(self.read_frames())
         elif kind == "websocket.http.response.start" and state is ConnectionState.CONNECTING:
             self.write(events.RejectConnection(message["status"], headers, has_body=True))
         elif kind == "websocket.http.response.body" and state is ConnectionState.REJECTING:
@@ -127,19 +139,29 @@ class WebSocket:
         await self.drain()
 
     async def drain(self) -> None:
+        """A client that does not read gets as much time as one that does not answer a ping."""
+        limit = asyncio.timeout(2 * PING_SECONDS if self.writer.transport.get_write_buffer_size() else None)
         try:
-            await self.writer.drain()
+            async with limit:
+                await self.writer.drain()
         except OSError as error:
+            if limit.expired():
+                self.writer.transport.abort()
             self.end(ABNORMAL)
             raise ClientDisconnected("the client has left") from error
 
     async def read(self) -> bytes:
         """Empty at the end, and if the client does not answer a ping."""
-        for is_last in (False, True):
+        is_last = False
+        while not self.writer.is_closing():
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(PING_SECONDS):
                     return await self.reader.read(READ_BYTES)
-            if not is_last and self.protocol.state is ConnectionState.OPEN:
+            if is_last:
+                break
+            # The node limits the time of the handshake.
+            is_last = self.protocol.state is not ConnectionState.CONNECTING
+            if self.protocol.state is ConnectionState.OPEN:
                 self.write(events.Ping())
         return b""
 
