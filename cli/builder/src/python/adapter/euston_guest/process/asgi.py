@@ -99,6 +99,7 @@ class Server:
 
     async def serve(self, listener: socket.socket | None) -> None:
         """Returns when the container stops, and the requests' background work has ended."""
+        self.loop._selector.claim_tokens()
         self.loop._selector.accept = self.accept
         self.listeners[ACCEPT] = self.note_request
         if listener:

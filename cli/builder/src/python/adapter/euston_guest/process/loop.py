@@ -23,6 +23,10 @@ class Selector(selectors.PollSelector):
     def __init__(self) -> None:
         super().__init__()
         self.listeners: dict[int, Callable[[], object]] = {}
+        self.tokens: int | None = None
+
+    def claim_tokens(self) -> None:
+        """Only the ASGI server calls this. A WSGI application may run this loop too, and its server's threads need the tokens."""
         self.tokens = NATIVE.token_descriptor()
         self._selector.register(self.tokens, select.POLLIN)
 
@@ -41,6 +45,8 @@ class Selector(selectors.PollSelector):
             # This collects the tokens, as a wait does.
             os.sched_yield()
         events = super().select(timeout)
+        if self.tokens is None:
+            return events
         for token in memoryview(NATIVE.take_tokens()).cast("I"):
             if listener := self.listeners.get(token):
                 listener()
@@ -50,7 +56,8 @@ class Selector(selectors.PollSelector):
 
     def close(self) -> None:
         super().close()
-        os.close(self.tokens)
+        if self.tokens is not None:
+            os.close(self.tokens)
 
 
 class Loop(asyncio.SelectorEventLoop):

@@ -63,7 +63,8 @@ class Session(stores.Database):
         self.rollback: weakref.WeakMethod[Callable[[], None]] | None = None
 
     def is_foreign(self) -> bool:
-        return self.transaction is not None and self.owner is not CURRENT.get()
+        # The caller has seen a transaction. If there is none now, another thread has ended it since.
+        return self.transaction is None or self.owner is not CURRENT.get()
 
     def obstacle(self, sql: str) -> "Session | None":
         if self.transaction:
@@ -105,8 +106,11 @@ class Session(stores.Database):
             has_begun = verb in ("BEGIN", "SAVEPOINT")
             return rows
         finally:
-            if not has_begun:
-                self.ended()
+            with self.turn:
+                self.is_pending = False
+                self.turn.notify_all()
+                if not has_begun:
+                    self.ended()
 
     def execute_now(self, sql: str, parameters: Sequence[Value], is_deferred: bool = False) -> Rows:
         enter_trace()
@@ -133,9 +137,6 @@ class Session(stores.Database):
                     rows = self.attempt("", [])
             return rows
         finally:
-            with self.turn:
-                self.is_pending = False
-                self.turn.notify_all()
             NATIVE.drop_token(token)
             if interruption:
                 raise interruption

@@ -10,9 +10,8 @@ from typing import Any
 from urllib.parse import unquote_to_bytes
 
 from ..phase import warn
-from ..protocol import ClientDisconnected
+from ..protocol import ClientDisconnected, WsgiApp
 from ..wire import PartReader
-from ..protocol import WsgiApp
 from .bindings import server
 from .exchange import CANCELLED, CURRENT, FULL, UNKNOWN_ADDRESS, WRITE_BYTES_MAX, Exchange
 from .headers import parse_headers
@@ -46,8 +45,10 @@ class WsgiExchange(Exchange):
             is_last = is_last or self.unsent == 0
         for start in range(0, len(data) or is_last, WRITE_BYTES_MAX):
             while self.flow is FULL:
-                NATIVE.wait_for_token(self.id)
+                # A wait for the request's body may have taken the token since the last write.
                 self.refresh()
+                if self.flow is FULL:
+                    NATIVE.wait_for_token(self.id)
             if self.flow is CANCELLED:
                 raise ClientDisconnected("the client has left")
             self.write(data[start : start + WRITE_BYTES_MAX], is_last and start + WRITE_BYTES_MAX >= len(data))
