@@ -156,6 +156,28 @@ with sqlite3.connect("db.sqlite3", timeout=9) as waiter:
     waiter.execute("INSERT INTO drafts VALUES ('second')")
 print(*(text for text, in waiter.execute("SELECT text FROM drafts")))
 """
+# The results are those of a file in WAL mode.
+WRITE_DURING_SNAPSHOT = """
+import sqlite3, threading
+reader, writer = (sqlite3.connect("db.sqlite3", timeout=1, isolation_level=None, check_same_thread=False) for _ in range(2))
+writer.execute("PRAGMA journal_mode = WAL")
+writer.execute("CREATE TABLE marks (a)")
+def count():
+    print(*reader.execute("SELECT count(*) FROM marks").fetchone())
+reader.execute("BEGIN")
+count()
+(thread := threading.Thread(target=writer.executescript, args=["BEGIN; INSERT INTO marks VALUES (1); COMMIT"])).start()
+thread.join(5)
+print(thread.is_alive())
+count()
+try:
+    reader.execute("INSERT INTO marks VALUES (2)")
+except sqlite3.OperationalError as error:
+    print(error)
+reader.rollback()
+reader.executescript("BEGIN; SELECT * FROM marks; INSERT INTO marks VALUES (3); COMMIT; BEGIN; SELECT 1; COMMIT; INSERT INTO marks VALUES (4)")
+count()
+"""
 
 
 def administration(project: Project) -> None:
@@ -170,6 +192,10 @@ def administration(project: Project) -> None:
         shown = converse(project, ["manage.py", "createsuperuser"], steps)
         assert "ann@example.com" in shown and "not shown" not in shown, shown
         converse(project, ["python", "manage.py", "shell"], [(">>> ", "User.objects.get().check_password('not shown')"), ("True", "exit()")])
+        output(project.run("kubectl", "set", "env", "deploy/admin", "EUSTON_SQLITE_WAL=true"))
+        output(project.run("kubectl", "rollout", "status", "deploy/admin"))
+        shown = output(project.run(project.euston, "app", "run", "--", "python", "-c", WRITE_DURING_SNAPSHOT))
+        assert shown == "0\nFalse\n0\ndatabase is locked\n3\n", shown
         for wait in ("time.sleep(99)", "input(), input()"):
             program = f"import time\ntry: print('waiting'), {wait}\nexcept KeyboardInterrupt: print('cleaned up')"
             converse(project, ["python", "-c", program], [("waiting\r", "\x03"), ("cleaned up\r", "")])

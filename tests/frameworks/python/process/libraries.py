@@ -108,5 +108,7 @@ def task_queues(other: Project) -> None:
         with project.deployed("queues", "clients.py", f"worker = true\nlimits.memory = '512Mi'\nworkers = [{workers}]\n{variables}"):
             lines = output(project.execute("queues", "python", "-c", "import tasks; tasks.send()")).splitlines()
             assert lines == ["3", "[0, 1, 2]", "7", "11 False", "None True", str(["/v1/traces"] * 3)], lines
+            prefork = project.execute("queues", "celery", "-A", "tasks", "worker")
+            assert prefork.returncode != 0 and "add `--pool threads`" in prefork.stderr + prefork.stdout, prefork
             for name, last in {"solo": "Warm shutdown", "threads": "Warm shutdown", "huey": "Consumer exiting", "rq": "warm shut down"}.items():
                 assert last in (log := project.stop(f"queues-{name}")) and "Traceback" not in log.partition(last)[2], log

@@ -137,7 +137,10 @@ class Connection:
     def _open(self) -> Session:
         if self._is_closed:
             raise ProgrammingError("the connection is closed")
-        self._session = self._session or current().session(self._database)
+        if self._session is None:
+            session = current().session(self._database)
+            # Another thread may have opened one meanwhile.
+            self._session = self._session or session
         return self._session
 
     def _prepare(self, statement: Statement) -> None:

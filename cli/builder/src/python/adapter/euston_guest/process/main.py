@@ -15,7 +15,8 @@ import euston._backend
 from .. import compat, phase, survey, warmup
 from ..compat import archives, missing, storage
 from ..mounts import ADAPTER, EXCHANGE, LIBRARY, PACKAGES, PROJECT, UNUSED_LIBRARY, compile_tree
-from . import absent, commands, django_start, django_static, index, modules, services, serving, signals, sockets, sqlite_files, system, terminal, threads, tracing, unix
+from . import absent, commands, django_start, django_static, index, modules, services, serving, signals, snapshots, sockets, sqlite_files
+from . import system, terminal, threads, tracing, unix
 from .native import NATIVE
 from .preload import Preloader
 
@@ -34,6 +35,7 @@ def start() -> None:
     terminal.attach()
     if (files := os.environ.get("EUSTON_SQLITE_FILES")) is not None:
         sqlite_files.configure(files)
+    snapshots.configure(os.environ.get("EUSTON_SQLITE_WAL", "false"))
     commands.run(sys.argv[1:])
 
 

@@ -71,6 +71,9 @@ class Session(stores.Database):
             return self if self.is_foreign() or self.is_pending else None
         if self.is_read_only or not self.in_transaction or analyze(sql).verb in READS or SETTING.fullmatch(sql):
             return None
+        return self.other_writer()
+
+    def other_writer(self) -> "Session | None":
         # Without a loop or other threads, the transaction cannot end, and the node reports that as SQLite does.
         if not asyncio._get_running_loop() and threading.active_count() == 1:
             return None
