@@ -51,7 +51,8 @@ def configured(installed: Toolchain) -> Toolchain:
 @pytest.mark.parametrize("file", sorted(ADAPTER.glob("locks/*.txt")))
 def test_a_lock_matches_its_manifest_and_has_only_versions_and_hashes(file: Path) -> None:
     lines = file.read_text().replace("\\\n", "").splitlines()
-    assert set(file.with_suffix(".in").read_text().split()) <= {line.split()[0] for line in lines}
+    wanted = {line for line in file.with_suffix(".in").read_text().splitlines() if not line.startswith("#")}
+    assert wanted <= {line.split()[0] for line in lines}
     for line in lines:
         assert re.fullmatch(r"[\w-]+==[\w.]+( ; [\w .*'<>=!]+)?( +--hash=sha256:[0-9a-f]{64})+", line)
 
