@@ -83,7 +83,8 @@ def use_starlette(client: Client) -> list[object]:
     for path in ("/background", "/django/interleave?name=a", "/django/interleave?name=b", "/django/missing?name=c"):
         client.send("GET", path)
     with connect(client.port) as connection:
-        connection.request("POST", "/upload", MEBIBYTE * 20, {"content-length": str(1 << 26)})
+        # With a length, the node would buffer it, and the application would never see it break off.
+        connection.request("POST", "/upload", b"4000000\r\n" + MEBIBYTE * 20, {"transfer-encoding": "chunked"})
     with ThreadPoolExecutor(20) as pool:
         client.seen += [sorted(pool.map(get, [client.port] * 20, [path] * 20)) for path in ("/meet", "/meet_blocking")]
     client.seen += [converse(client.port, path) for path in ("/socket?name=%C3%BC", "/channel/room", "/socket?name=refused", "/socket?name=denied", "/missing")]
