@@ -88,6 +88,7 @@ def patch_signal(module: Any) -> None:
 
     # Every signal interrupts a wait, and Python then repeats the call.
     module.siginterrupt = lambda signalnum, flag, /: None
+    module.valid_signals = lambda: set(module.Signals)
     vars(module).update(signal=signal, alarm=alarm, setitimer=setitimer, getitimer=getitimer, pause=pause, ITIMER_REAL=ITIMER_REAL, ItimerError=ItimerError)
 
 
