@@ -252,10 +252,26 @@ mod nightly {
     use super::*;
 
     #[tokio::test]
-    async fn a_command_that_never_listens_on_its_port_becomes_ready_after_a_minute() {
+    async fn a_command_that_never_listens_on_its_port_becomes_ready_after_a_minute_unless_it_was_deployed()
+     {
         let node = Node::start().await;
         node.config_map(json!({"gate": ""})).await;
         let container = json!({"args": ["serve", "/own/gate"], "volumeMounts": [{"name": "own", "mountPath": "/own"}]});
+        let mut spec = own_volume();
+        spec["containers"] = json!([container]);
+        spec["containers"][0]["name"] = json!("main");
+        spec["containers"][0]["image"] = json!("daemon:v1");
+        spec["containers"][0]["ports"] = json!([{"containerPort": 80}]);
+        let metadata = json!({"name": "slow", "namespace": "default", "labels": {"euston.dev/deploy": "slow"}});
+        let deployed =
+            json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
+        node.host.apply(deployed.clone()).await;
+        let deployed = path(&deployed);
+        // Its minute ends before that of the other pod.
+        until_object(&node.api, &deployed, |pod| {
+            pod["status"]["phase"] == "Running"
+        })
+        .await;
         let pod = node.pod("quiet", 30_001, own_volume(), container).await;
         let events = "/api/v1/namespaces/default/events?fieldSelector=reason%3DNotListening";
         until_object(&node.api, events, |list| list["items"][0].is_object()).await;
@@ -266,5 +282,6 @@ mod nightly {
             pod["status"].pointer(ready) == Some(&json!(true))
         })
         .await;
+        assert_eq!(node.status(&deployed, ready).await, false);
     }
 }
