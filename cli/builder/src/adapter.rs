@@ -112,6 +112,7 @@ pub(crate) fn environment(file: &Settings, variables: &[String]) -> Environment 
         "omit": file.packages.omit,
         "override": file.packages.overrides,
         "compile": file.packages.compile,
+        "extras": file.packages.extras,
         "scripts": file.packages.scripts,
     });
     [

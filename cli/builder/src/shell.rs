@@ -16,6 +16,24 @@ const WORD_BYTES_MAX: usize = 4096;
 /// Commands whose result only chooses between others.
 const TESTS: &[&str] = &["[", "[[", "test", "command", "which"];
 
+/// A keyword of a compound command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Keyword {
+    If,
+    Elif,
+    /// `!`, or the call of a function. Either leaves the result of a condition open.
+    Opaque,
+    Then,
+    Else,
+    /// With the word that it compares.
+    Case(String),
+    /// The start of a branch of `case`.
+    Patterns(Vec<String>),
+    /// The start of a function or a group.
+    Block,
+    End,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Command {
     /// Counted from 0.
@@ -27,6 +45,10 @@ pub(crate) struct Command {
     /// Whether its output goes to a file, or to the next command of a pipeline, whose words follow its own.
     pub(crate) has_output: bool,
     pub(crate) is_conditional: bool,
+    /// Whether it follows `||` or a test, and so is conditional in any branch.
+    pub(crate) is_alternative: bool,
+    /// The keywords since the previous command.
+    pub(crate) keywords: Vec<Keyword>,
     /// Whether its result is the condition of an `if`.
     pub(crate) is_condition: bool,
     pub(crate) is_background: bool,
@@ -36,36 +58,59 @@ pub(crate) struct Command {
 /// Loops count as running once, because start scripts use them to retry. A function counts as conditional where it is defined.
 pub(crate) fn commands(script: &str) -> Vec<Command> {
     let script = script.replace("\r\n", "\n").replace(EXPANDS, "");
-    let (mut commands, functions) = Splitter::split(&script);
+    let (split, functions) = Splitter::split(&script);
+    let (mut commands, mut keywords) = (Vec::new(), Vec::new());
     let (mut depth, mut loops) = (0_usize, 0_usize);
-    for command in &mut commands {
-        let mut keywords = 0;
+    for mut command in split {
+        keywords.append(&mut command.keywords);
+        let mut count = 0;
         for word in &command.words {
-            match word.as_str() {
-                "if" | "{" => depth += 1,
-                "fi" | "esac" | "}" => depth = depth.saturating_sub(1),
-                "case" | "for" | "function" => {
-                    depth += usize::from(word == "case" || command.words.contains(&"{".into()));
-                    keywords = command.words.len();
-                    break;
+            let keyword = match word.as_str() {
+                "if" => Some(Keyword::If),
+                "elif" => Some(Keyword::Elif),
+                "!" => Some(Keyword::Opaque),
+                "then" => Some(Keyword::Then),
+                "else" => Some(Keyword::Else),
+                "{" => Some(Keyword::Block),
+                "fi" | "esac" | "}" => Some(Keyword::End),
+                "case" => {
+                    let subject = command.words.get(count + 1);
+                    Some(Keyword::Case(subject.cloned().unwrap_or_default()))
                 }
-                "then" | "else" | "elif" | "while" | "until" | "!" => {}
-                "do" => loops += 1,
-                "done" => loops = loops.saturating_sub(1),
+                "for" | "function" => command
+                    .words
+                    .contains(&"{".into())
+                    .then_some(Keyword::Block),
+                "while" | "until" | "do" | "done" => None,
                 _ => break,
+            };
+            match (&keyword, word.as_str()) {
+                (Some(Keyword::If | Keyword::Case(_) | Keyword::Block), _) => depth += 1,
+                (Some(Keyword::End), _) => depth = depth.saturating_sub(1),
+                (_, "do") => loops += 1,
+                (_, "done") => loops = loops.saturating_sub(1),
+                _ => {}
             }
-            command.is_condition |= matches!(word.as_str(), "if" | "elif");
-            keywords += 1;
+            command.is_condition |= matches!(keyword, Some(Keyword::If | Keyword::Elif));
+            keywords.extend(keyword);
+            count += 1;
+            if ["case", "for", "function"].contains(&word.as_str()) {
+                count = command.words.len();
+                break;
+            }
         }
-        command.words.drain(..keywords);
-        command.is_conditional |= depth > 0;
+        command.words.drain(..count);
+        command.is_conditional = command.is_alternative || depth > 0;
         command.is_in_loop = loops > 0;
+        match command.words.first() {
+            None => {}
+            Some(name) if functions.contains(name) => keywords.push(Keyword::Opaque),
+            Some(_) => {
+                command.keywords = take(&mut keywords);
+                commands.push(command);
+            }
+        }
     }
-    commands.retain(|one| {
-        one.words
-            .first()
-            .is_some_and(|name| !functions.contains(name))
-    });
     commands
 }
 
@@ -292,16 +337,20 @@ impl Splitter {
 
     /// The patterns of a branch of `case` have been taken for commands.
     fn drop_pattern(&mut self) {
-        let is_case = self
-            .command
-            .words
-            .first()
-            .is_some_and(|word| word == "case");
-        self.word = None;
-        match is_case {
-            true => self.end_command(),
-            false => self.command = Command::default(),
+        let mut words = self.command.words.iter();
+        let first = words.find(|word| !["{", "then", "else", "do"].contains(&word.as_str()));
+        let is_case = first.is_some_and(|word| word == "case");
+        // `case WORD in` may precede them.
+        let words = words.skip(2 * usize::from(is_case));
+        let words = first.filter(|_| !is_case).into_iter().chain(words);
+        let words = words.filter(|word| *word != "|").cloned();
+        let patterns = Vec::from_iter(words.chain(self.word.take()));
+        if is_case {
+            self.end_command();
         }
+        let mut keywords = take(&mut self.command).keywords;
+        keywords.push(Keyword::Patterns(patterns));
+        self.command.keywords = keywords;
     }
 
     fn separator(&mut self, c: char, rest: &mut Rest) {
@@ -321,7 +370,7 @@ impl Splitter {
         }
         let Some(first) = self.command.words.first() else {
             // After a subshell.
-            self.command.is_conditional |= c == '|';
+            self.command.is_alternative |= c == '|';
             return;
         };
         if c == '|' && !is_double {
@@ -334,7 +383,7 @@ impl Splitter {
         self.command.is_background = c == '&' && !is_double;
         self.end_command();
 
-        self.command.is_conditional = c == '|' || self.is_after_test;
+        self.command.is_alternative = c == '|' || self.is_after_test;
     }
 
     fn end_word(&mut self) {

@@ -281,6 +281,9 @@ fn add_worker(app: &Application<'_>, name: &str, steps: &[Step], draft: &mut Dra
                 Some(count) => { draft.replicas.insert(label.clone(), count); }
                 None => draft.warn(format!("{place}: the number of these processes is not known; set `replicas` of {label} under [[workers]]")),
             }
+            if !is_worker_name(&label) && !last.is_named_worker() && !last.is_background {
+                draft.warn(format!("{place}: the process {name} is under [[workers]], and must keep running; remove it if it is a command that ends"));
+            }
             draft.workers.insert(label, words);
         }
         Err(reason) => draft.warn(format!(

@@ -1,6 +1,6 @@
 //! The settings that `euston init` has found, and their text.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use euston_project::{Adapter, Edition, ImageConfig, Protocol};
 use serde::Serialize;
@@ -26,6 +26,8 @@ pub(super) struct Draft {
     pub(super) env: BTreeMap<String, String>,
     /// All of the server's variables, each of which is taken over or named.
     pub(super) server_variables: Variables,
+    /// A Python project's optional dependencies.
+    pub(super) extras: BTreeSet<String>,
     pub(super) needs_handler_mode: bool,
     pub(super) sandboxes: Option<u32>,
     pub(super) threads: Option<u32>,
@@ -77,6 +79,7 @@ impl Draft {
                 commands.extend(before.as_deref());
                 let has_packages = matches!(adapter, Adapter::Python | Adapter::Typescript);
                 packages.set("install", has_packages.then_some("project"));
+                packages.set("extras", &self.extras);
             }
             Some(Build::Command { command, source }) => {
                 top.set("source", source);

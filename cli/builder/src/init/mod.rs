@@ -81,8 +81,9 @@ pub fn run(directory: &Path) -> anyhow::Result<Outcome> {
         copied,
     } = Plan::new(&tree, &name)?;
     install_adapter(directory, &text)?;
-    if File::parse(&text)?.adapter == Some(Adapter::Python) {
-        let report = resolver::check(directory, needs_handler_mode(&tree));
+    let file = File::parse(&text)?;
+    if file.adapter == Some(Adapter::Python) {
+        let report = resolver::check(directory, &file.packages.extras, needs_handler_mode(&tree));
         warnings.extend(report.warnings);
         if !report.compile.is_empty() {
             let lines = format!("{INSTALL}compile = {}\n", serde_json::json!(report.compile));

@@ -485,6 +485,12 @@ fn name_python_packages(app: &Application<'_>, step: &Step, draft: &mut Draft) {
             .iter()
             .map(|name| format!("the group {name}")),
     );
+    let declared = python::extras::declared(tree);
+    missing.retain(|selector| {
+        let selected = python::extras::selected(&declared, selector);
+        draft.extras.extend(selected.iter().flatten().cloned());
+        selected.is_none()
+    });
     if !missing.is_empty() {
         let list =
             if tree.has("requirements.txt") && !tree.has("uv.lock") && !tree.has("poetry.lock")

@@ -54,7 +54,7 @@ const INSPECTS: &[&str] = &[
 const GENERATES: &[&str] = &["make", "create", "generate", "new", "diff"];
 /// Parts of the names of processes that run beside a server.
 const WORKERS: &[&str] = &[
-    "worker", "job", "queue", "consume", "beat", "schedul", "cron", "huey",
+    "worker", "job", "queue", "consume", "beat", "schedul", "cron", "clock", "huey",
 ];
 
 pub(crate) fn is_worker_name(name: &str) -> bool {

@@ -27,6 +27,14 @@ const CONSTRUCTORS: &[(&str, &str)] = &[
 /// Usual names of the entry, best first. Django's ORM is synchronous, so its `wsgi.py` precedes its `asgi.py`.
 const ENTRIES: &[&str] = &["wsgi.py", "main.py", "app.py", "asgi.py", "server.py"];
 
+/// Calls whose result is often named `application` and is no WSGI application: those of Qt, Tornado and python-telegram-bot.
+const NO_WSGI: &[&str] = &[
+    "QApplication",
+    "Application",
+    "ApplicationBuilder",
+    "builder",
+];
+
 const CODE_OF_HANDLERS: &[Limit] = &[(&[".websocket(", "WebSocketRoute("], NO_WEBSOCKETS)];
 const CODE: &[Limit] = &[
     (
@@ -56,6 +64,8 @@ enum Evidence {
     Served,
     Defined,
     Factory,
+    /// It has the name that WSGI servers look for, in a file with a usual name.
+    Named,
 }
 
 pub(crate) fn find(tree: &Tree) -> Option<Handler> {
@@ -77,6 +87,8 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     for (path, text) in &sources {
         // Of equal candidates the first wins, and a file's last application usually mounts the others.
         let found = text.lines().rev().filter_map(definition);
+        let is_usual = ENTRIES.contains(&file_name(path));
+        let found = found.filter(|(evidence, _)| is_usual || *evidence != Evidence::Named);
         candidates.extend(found.map(|(evidence, attribute)| (evidence, *path, attribute)));
     }
     let (_, path, attribute) =
@@ -191,7 +203,11 @@ fn definition(line: &str) -> Option<(Evidence, String)> {
     let called = value.split_once('(')?.0.trim().rsplit('.').next()?;
     let is_application = is_identifier(name)
         && (is_factory(called) && !name.contains("celery") || framework(line).is_some());
-    is_application.then(|| (Evidence::Defined, name.to_owned()))
+    match is_application {
+        true => Some((Evidence::Defined, name.to_owned())),
+        false => (name == "application" && !NO_WSGI.contains(&called))
+            .then(|| (Evidence::Named, name.to_owned())),
+    }
 }
 
 fn is_factory(name: &str) -> bool {

@@ -2,6 +2,7 @@
 
 pub(crate) mod commands;
 pub(crate) mod detect;
+pub(crate) mod extras;
 pub(crate) mod resolver;
 pub(crate) mod start;
 #[cfg(test)]

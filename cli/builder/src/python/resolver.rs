@@ -38,18 +38,19 @@ pub(crate) struct Report {
 }
 
 /// The project must have its adapter, which limits the time that this takes.
-pub(crate) fn check(project: &Path, is_handler: bool) -> Report {
+pub(crate) fn check(project: &Path, extras: &[String], is_handler: bool) -> Report {
     if !["requirements.txt", "pyproject.toml", "setup.py"]
         .iter()
         .any(|name| project.join(name).is_file())
     {
         return Report::default();
     }
+    // As in the file that `euston init` writes.
+    let packages = serde_json::json!({"install": "project", "extras": extras});
     let mut command = Command::new("python3");
     command
         .args([super::BUILD_SCRIPT, "--check"])
-        // As in the file that `euston init` writes.
-        .env("EUSTON_PACKAGES", r#"{"install": "project"}"#)
+        .env("EUSTON_PACKAGES", packages.to_string())
         .env("EUSTON_MODE", "process")
         .current_dir(project)
         .stdin(Stdio::null());

@@ -96,6 +96,8 @@ const IMPLIED: &[&str] = &[
 /// Options that the adapter applies in the command line of gunicorn or uvicorn.
 const KEPT: &[&str] = &["root-path", "lifespan", "chdir", "app-dir", "pythonpath"];
 const WAITRESS_THREADS: u32 = 4;
+/// In place of the greenlets of gevent or eventlet, which a process does not have.
+const GREENLET_THREADS: u32 = 32;
 const GUNICORN_SETTINGS: &str = "gunicorn.conf.py";
 
 /// A development server is usually the other branch of a condition.
@@ -105,6 +107,7 @@ pub(crate) fn server(tree: &Tree, steps: &[Step]) -> Option<Server> {
             SERVERS.contains(&program(step)),
             is_server(step),
             !step.is_background,
+            is_server(step) && !step.is_conditional,
         )
     };
     let (index, step) = steps
@@ -263,6 +266,9 @@ fn read_options(tree: &Tree, step: &Step, server: &mut Server) {
                     "{place}: the number of threads is not known; set `threads` under [sandbox]"
                 )),
             },
+            "k" | "worker-class" if value.contains("gevent") || value.contains("eventlet") => {
+                server.threads = server.threads.or(Some(GREENLET_THREADS));
+            }
             "c" | "config" => server.warnings.push(settings_warning(value)),
             key if IMPLIED
                 .iter()

@@ -165,6 +165,7 @@ pub(crate) mod tests {
             "omit",
             "overrides",
             "compile",
+            "extras",
             "scripts",
             "mode",
             "threads",

@@ -16,6 +16,8 @@ pub struct Packages {
     pub overrides: Vec<String>,
     /// Native Python packages whose own build may run.
     pub compile: Vec<String>,
+    /// The Python project's own optional dependencies that are installed.
+    pub extras: Vec<String>,
     /// Node.js dependencies whose install scripts run.
     pub scripts: Vec<String>,
 }
@@ -31,6 +33,7 @@ impl Packages {
             omit: keys.list("packages.omit", name)?,
             overrides: keys.list("packages.override", requirement)?,
             compile: keys.list("packages.compile", name)?,
+            extras: keys.list("packages.extras", name)?,
             scripts: keys.list("packages.scripts", name)?,
         })
     }
@@ -50,6 +53,12 @@ impl Packages {
             ),
             ("packages.omit", is_python, "requires the adapter python"),
             ("packages.compile", is_python, "requires the adapter python"),
+            ("packages.extras", is_python, "requires the adapter python"),
+            (
+                "packages.extras",
+                self.installs_project,
+                "requires `install = \"project\"`",
+            ),
             (
                 "packages.override",
                 is_python,
@@ -101,6 +110,7 @@ mod tests {
             ("python", "override = ['-r a']", "a requirement"),
             ("python", "override = ['a>=1']", "overrides: [\"a>=1\"]"),
             ("python", "compile = ['a']", "compile: [\"a\"]"),
+            ("python", "extras = ['a']", "install = \"project\""),
             ("typescript", "compile = ['a']", "the adapter python"),
             ("python", "scripts = ['a']", "the adapter typescript"),
             ("typescript", "scripts = ['@a/b']", "install = \"project\""),

@@ -34,6 +34,7 @@ PROGRAMS = [
     "import socket as s, threading as t, time; a, b = s.socketpair(); t.Thread(target=a.makefile('rwb').read, daemon=True).start(); time.sleep(0.1); print(1)",
     "try: import cffi_missing\nexcept ImportError: import ctypes\nprint('imported')",
     "import mmap, termios\nfrom ctypes import Structure\nclass A(Structure): pass\nprint(isinstance(1, mmap.mmap))",
+    "import ctypes.util as u, ctypes as c\nfrom multiprocessing.synchronize import Event\nlibc = c.CDLL(u.find_library('c')); c.POINTER(c.c_int * 2); print(Event)",
     "import tempfile; from django.core.files import locks; print(locks.lock(tempfile.TemporaryFile(), locks.LOCK_EX))",
     "import concurrent.futures as f, threading; l = threading.local(); p = f.ThreadPoolExecutor(1, '', setattr, (l, 'a', 1)); print(p.submit(lambda: l.a).result(), vars(l))",
     "import asyncio as a\nasync def f(): l = a.get_running_loop(); print(await a.to_thread(lambda: a.run_coroutine_threadsafe(a.sleep(0.1, 3), l).result()))\na.run(f())",

@@ -88,7 +88,14 @@ fn the_programs_other_commands_follow_its_entrypoint() {
         [&["-addr", ":8080"][..], &["up"], &["mail"]]
     );
     assert_eq!(file.port, Some(8080));
-    assert_named(&warnings, &["goose run", "db/Dockerfile: it was not read"]);
+    assert_named(
+        &warnings,
+        &[
+            "mail is under",
+            "goose run",
+            "db/Dockerfile: it was not read",
+        ],
+    );
 }
 
 #[test]

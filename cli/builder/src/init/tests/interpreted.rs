@@ -339,3 +339,52 @@ rng_seed: RngSeed::Fixed(1),
         prop_assert!(!release(&with(PYTHON, &[&text]).0).starts_with("flask run"));
     }
 }
+
+#[test]
+fn the_argument_of_a_start_script_selects_its_server_and_variables() {
+    let script = r#"if [ "$1" = prd ]; then
+        export ENV=production
+        gunicorn main:app -k gevent --bind :8000
+    else
+        export ENV=development
+        uvicorn main:app --port 9001
+    fi"#;
+    let files = [PYTHON, &[("start.sh", script)]].concat();
+    let text = "FROM python\nCOPY . .\nCMD [\"sh\", \"start.sh\", \"prd\"]";
+    let files = [&files[..], &[start_file(text)]].concat();
+    check(
+        &files,
+        "Flask",
+        "port = 8000; ENV = \"production\"; threads = 32",
+    );
+    check_warnings(&files, &[]);
+}
+
+#[test]
+fn the_extras_that_an_image_installs_are_taken_over() {
+    let project = "[project.optional-dependencies]\nmail = []\nMy_SQL = []\nredis = []";
+    let files = [
+        ("app.py", "application = main(settings)"),
+        ("pyproject.toml", project),
+    ];
+    #[rustfmt::skip]
+    let cases: &[(&str, &str, &[&str])] = &[
+        ("uv sync --extra mail --extra=my.sql", "mail my-sql", &[]),
+        ("pip install '.[redis,mail]'", "mail redis", &[]),
+        ("poetry install --all-extras", "mail my-sql redis", &[]),
+        ("uv sync --extra mail --extra post", "mail", &["install --extra post;"]),
+    ];
+    for (line, extras, named) in cases {
+        let (file, warnings) = with(&files, &[&format!("FROM python\nCOPY . .\nRUN {line}")]);
+        assert_eq!(file.entry.as_deref(), Some("app.py:application"));
+        assert_eq!(file.packages.extras.join(" "), *extras, "{line}");
+        assert_named(&warnings, named);
+    }
+}
+
+#[test]
+fn a_process_that_may_end_is_named() {
+    let (file, warnings) = with(PYTHON, &["web: gunicorn main:app\nreport: flask report"]);
+    assert_eq!(file.workers.len(), 1);
+    assert_named(&warnings, &["report is under [[workers]]"]);
+}

@@ -1,5 +1,6 @@
 //! Follows a command through wrappers, the project's shell scripts and the scripts of a `package.json`.
 
+mod branches;
 mod builtins;
 
 use std::mem::take;
@@ -8,6 +9,7 @@ use std::rc::Rc;
 
 use serde_json::Value;
 
+use self::branches::Branches;
 use super::managers::{self, Managed};
 use super::paths::{Paths, resolve};
 use super::step::{Step, Variables};
@@ -109,8 +111,16 @@ impl<'a> Shell<'a> {
     }
 
     fn script(&mut self, text: &str, place: &dyn Fn(usize) -> String) {
-        for command in shell::commands(text) {
+        let mut branches = Branches::default();
+        for mut command in shell::commands(text) {
+            let runs = branches.advance(&command, &self.scope.arguments);
+            command.is_conditional = command.is_alternative || runs != Some(true);
+            // The commands of another branch are named, but leave the shell as it is.
+            let before = (runs == Some(false)).then(|| self.scope.clone());
             self.command(&place(command.line + 1), command);
+            if let Some(scope) = before {
+                self.scope = scope;
+            }
         }
     }
 

@@ -23,6 +23,8 @@ class Choices:
     override: list[str] = field(default_factory=list)
     # Normalised names of the packages whose own build may run.
     compile: list[str] = field(default_factory=list)
+    # Normalised names of the project's optional dependencies.
+    extras: list[str] = field(default_factory=list)
 
     @property
     def overridden(self) -> set[str]:
@@ -35,6 +37,10 @@ class Choices:
         for requirement in requirements:
             requirement.extras = set()
         return list(map(str, requirements))
+
+    @property
+    def extra_options(self) -> list[str]:
+        return [f"--extra={name}" for name in self.extras]
 
     def omit_line(self, names: Iterable[str]) -> str:
         return f"omit = {json.dumps(list(dict.fromkeys([*self.omit, *names])))}"
@@ -62,10 +68,10 @@ def parse(text: str) -> Choices:
     try:
         table = json.loads(text)
         install = table.get("install", "dependencies")
-        omit, override, compiled = lists = [table.get(key, []) for key in ("omit", "override", "compile")]
+        omit, override, compiled, extras = lists = [table.get(key, []) for key in ("omit", "override", "compile", "extras")]
         if install not in ("project", "dependencies") or not all(isinstance(part, list) for part in lists):
             raise ValueError("unexpected value")
-        choices = Choices(install == "project", names("omit", omit), override, names("compile", compiled))
+        choices = Choices(install == "project", names("omit", omit), override, names("compile", compiled), names("extras", extras))
         others = {"overrides": choices.overridden, "compiles": set(choices.compile)}
     except InvalidRequirement as error:
         raise BuildError("\n  ".join([f"`override` under {TABLE} has an invalid requirement:", *str(error).splitlines()])) from None

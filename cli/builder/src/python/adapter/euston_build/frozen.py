@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from . import choices
 from .manifest import PYPROJECT
 from .native.origin import file_name
 from .requirements import Package, Request, compile_lock, is_current, location, mark_current
@@ -18,10 +19,11 @@ PYPI = "https://pypi.org/simple"
 
 def export(toolchain: Toolchain, lock: Path, output: Path, pruned: Sequence[str] = ()) -> Path:
     """Writes a pylock.toml, or annotated requirements. The packages that only those of `pruned` require are left out with them."""
-    inputs: list[object] = [toolchain.id, lock.read_bytes().hex(), PYPROJECT.read_bytes().hex(), pruned]
+    options = [*choices.read().extra_options, *(f"--prune={name}" for name in pruned)]
+    inputs: list[object] = [toolchain.id, lock.read_bytes().hex(), PYPROJECT.read_bytes().hex(), options]
     if not is_current(output, inputs):
         form = ["--format", "pylock.toml"] if output.suffix == ".toml" else ["--format", "requirements.txt", "--no-hashes"]
-        result = toolchain.uv_once(["export", "--frozen", "--no-dev", "--no-header", *form, *(f"--prune={name}" for name in pruned), "--output-file", output])
+        result = toolchain.uv_once(["export", "--frozen", "--no-dev", "--no-header", *form, *options, "--output-file", output])
         if result.returncode != 0:
             raise failure(f"cannot read {lock.name}", result)
         mark_current(output, inputs)

@@ -25,7 +25,7 @@ from .listing import Listing, copy
 from .project import Entry
 from .requirements import STATE, Package, compile_lock, plain_request, read_toml
 from .resolution import resolve
-from .system import ADAPTER, link_tree, publish, remove, say, temporary_directory, warn
+from .system import ADAPTER, cached, link_tree, publish, remove, say, temporary_directory, warn
 from .toolchain import SPIN_SDK, Toolchain
 
 BUILD = Path(".euston", "build")
@@ -75,6 +75,8 @@ def fetch(toolchain: Toolchain) -> tuple[Path, list[Path], bool]:
     # A sandbox has no time zone database of the system.
     if not any(package.name == "tzdata" for package in wanted):
         entries.append(toolchain.zones)
+    if resolution.lacks_psutil:
+        entries.append(cached("psutil-absent", lambda target: (target / "psutil.absent").touch()))
     return library, entries, bool(sdk)
 
 
@@ -100,6 +102,7 @@ def prepare(toolchain: Toolchain, wanted: list[Package]) -> tuple[Path, list[Pat
         with temporary_directory() as work:
             say(f"Installing {', '.join(package.name for package, _ in missing)}")
             packages.fetch_all(toolchain, [(package, Path(work, entry.name)) for package, entry in missing], STATE)
+            say("Compiling their bytecode (once)")
             precompile(toolchain, Path(work))
             for _, entry in missing:
                 publish(Path(work, entry.name), entry)

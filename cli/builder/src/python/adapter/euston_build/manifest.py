@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatch
 from pathlib import Path
@@ -43,6 +44,13 @@ class Manifest:
     @property
     def has_standard_dependencies(self) -> bool:
         return "dependencies" in {*self.table("project"), *self.table("project").get("dynamic", ())}
+
+    @property
+    def extras(self) -> list[str] | None:
+        """None if only the build backend knows them."""
+        if not self.name or "optional-dependencies" in self.table("project").get("dynamic", ()):
+            return None
+        return sorted(map(canonicalize_name, {*self.table("project.optional-dependencies"), *self.table("tool.poetry.extras")}))
 
     @property
     def groups(self) -> list[str]:
@@ -100,8 +108,9 @@ class Manifest:
     def python_constraint(self) -> str:
         return str(self.table("project").get("requires-python") or self.table("tool.poetry.dependencies").get("python", "*"))
 
-    def poetry_requirements(self, keeps_single: bool) -> list[str]:
-        return poetry.requirements(self.table("tool.poetry.dependencies"), self.python_constraint, keeps_single)
+    def poetry_requirements(self, keeps_single: bool, extras: Sequence[str] = ()) -> list[str]:
+        selected = [name for extra, names in self.table("tool.poetry.extras").items() if canonicalize_name(extra) in extras for name in names]
+        return poetry.requirements(self.table("tool.poetry.dependencies"), self.python_constraint, keeps_single, set(map(canonicalize_name, selected)))
 
 
 def read() -> Manifest:

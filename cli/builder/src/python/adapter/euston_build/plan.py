@@ -24,15 +24,15 @@ def request(project: Manifest, chosen: Choices) -> Request:
         pins = [f"{project.name} @ {Path.cwd().as_uri()}"] if project.name and project.is_package else []
         base = replace(base, pins=pins, markers=markers(project), also_reads=[PYPROJECT, Path("setup.py"), Path("setup.cfg")])
         if project.is_setup_script:
-            return replace(base, lines=[f"-e {Path.cwd().as_uri()}"])
+            return replace(base, lines=[f"-e {Path.cwd().as_uri()}" + f"[{','.join(chosen.extras)}]" * bool(chosen.extras)])
     if project.uses_requirements if chosen.installs_project else project.has_requirements:
         return replace(base, files=[REQUIREMENTS])
     if chosen.installs_project:
         base = replace(base, options=[f"--group={name}" for name in project.groups])
     if project.has_standard_dependencies:
-        base = replace(base, files=[PYPROJECT])
+        base = replace(base, files=[PYPROJECT], options=[*base.options, *chosen.extra_options])
     else:
-        base = replace(base, lines=project.poetry_requirements(keeps_single=not chosen.installs_project))
+        base = replace(base, lines=project.poetry_requirements(keeps_single=not chosen.installs_project, extras=chosen.extras))
     locks = [project.lock] if chosen.installs_project and project.lock else project.locks
     versions = locked_versions(list(map(read_toml, locks)))
     if chosen.installs_project:

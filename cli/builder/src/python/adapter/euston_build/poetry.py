@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Container
 from typing import Any
 
 from packaging.specifiers import InvalidSpecifier, SpecifierSet
+from packaging.utils import canonicalize_name
 from packaging.version import InvalidVersion
 
 from .system import BuildError
@@ -17,16 +19,18 @@ TERM = re.compile(r"(?:([<>=!~^]+)\s*)?([^\s,]+)")
 PATCH_RELEASES_MAX = 30
 
 
-def requirements(table: dict[str, Any], python: str = "*", keeps_single: bool = False) -> list[str]:
+def requirements(table: dict[str, Any], python: str = "*", keeps_single: bool = False, selected: Container[str] = ()) -> list[str]:
     """
     Translates [tool.poetry.dependencies] for Linux and the newest Python that the constraint `python` allows.
     With `keeps_single`, a dependency that is not a list counts whatever its `python` and `platform` say.
+    Of the optional dependencies, only the `selected` ones count.
     """
     lines = []
     for name, value in table.items():
         for entry in [] if name == "python" else value if isinstance(value, list) else [value]:
             options = entry if isinstance(entry, dict) else {"version": entry}
-            if not options.get("optional") and ((keeps_single and not isinstance(value, list)) or applies(options, python)):
+            is_wanted = not options.get("optional") or canonicalize_name(name) in selected
+            if is_wanted and ((keeps_single and not isinstance(value, list)) or applies(options, python)):
                 lines.append(requirement(name, options))
     return lines
 

@@ -35,6 +35,8 @@ PARSERS = {"hiredis", "libvalkey"}
 # An override of these is meant for the builds of source packages, whose requirements uv does not report.
 BUILD_TOOLS = set("cython flit-core hatch-vcs hatchling pbr pdm-backend poetry-core setuptools setuptools-scm uv-build wheel".split())
 CHANGES_SHOWN_MAX = 5
+# It has no source for WASI. Applications usually import it for a page of statistics, so a process gets a module whose use fails.
+PSUTIL = "psutil"
 
 
 @dataclass(frozen=True)
@@ -42,6 +44,7 @@ class Resolution:
     packages: list[Package]
     # See `Graph.chains`.
     chains: dict[str, list[str]]
+    lacks_psutil: bool = False
 
     @contextlib.contextmanager
     def explained(self) -> Iterator[None]:
@@ -60,6 +63,7 @@ class Resolution:
 
 def resolve(toolchain: Toolchain, state: Path) -> Resolution:
     project, chosen = manifest.read(), choices.read()
+    check_choices(project, chosen)
     check_lock(project, chosen)
     try:
         with Resolution([], {}).explained():
@@ -76,14 +80,17 @@ def resolve(toolchain: Toolchain, state: Path) -> Resolution:
         found = survey.run(toolchain, state, request, packages)
     chains = found.chains(request.excludes)
     dropped = [name for name in ACCELERATORS if name in packages and name not in chosen.compile and is_optional(packages[name], found, state)]
-    unused = {*dropped, *(chains.keys() - found.chains([*request.excludes, *dropped]).keys())}
+    lacks_psutil = PSUTIL in packages and PSUTIL not in chosen.compile and not origin.wasi_wheel(packages[PSUTIL], state)
+    if lacks_psutil:
+        warn(f"psutil cannot run in a sandbox, so code that uses it fails: {graph.describe(chains.get(PSUTIL, ['the project', PSUTIL]))}")
+    unused = {*dropped, *[PSUTIL] * lacks_psutil, *(chains.keys() - found.chains([*request.excludes, *dropped]).keys())}
     result = supported(toolchain, state, {name: package for name, package in packages.items() if name not in unused})
     report_left_out([name for name in chains if (name in LEFT_OUT or name in dropped) and name not in chosen.omit], chains, chosen)
     report_omitted(found, {*request.excludes, *unused, *found.others, *(found.parents.keys() - chains.keys())}, project, chosen)
     report_unmatched({*found.parents, *found.others, *(package.name for package in result)}, project, chosen)
     if absent := sorted(set(chosen.compile) - {package.name for package in result}):
         warn(f"`compile` under {TABLE} names {', '.join(absent)}, which the image does not get")
-    return Resolution(result, chains)
+    return Resolution(result, chains, lacks_psutil)
 
 
 def choose(toolchain: Toolchain, state: Path, project: Manifest, chosen: Choices) -> tuple[dict[str, Package], Request]:
@@ -145,6 +152,15 @@ def names_of(requirements: list[str]) -> set[str]:
         with contextlib.suppress(InvalidRequirement):
             names.add(choices.name_of(requirement))
     return names
+
+
+def check_choices(project: Manifest, chosen: Choices) -> None:
+    if project.name in chosen.overridden:
+        raise BuildError(f"`override` under {TABLE} names the project itself; list the project's extras in `extras`")
+    if chosen.extras and project.uses_requirements:
+        raise BuildError(f"`extras` under {TABLE} does not apply to requirements.txt; add `.[{','.join(chosen.extras)}]` to that file instead")
+    if project.extras is not None and (unknown := [name for name in chosen.extras if name not in project.extras]):
+        raise BuildError(f"`extras` under {TABLE} names {', '.join(unknown)}, but those of pyproject.toml are: {', '.join(project.extras) or 'none'}")
 
 
 def check_lock(project: Manifest, chosen: Choices) -> None:

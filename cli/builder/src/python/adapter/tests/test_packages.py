@@ -346,3 +346,34 @@ def test_each_chain_is_a_shortest_path_of_requirements() -> None:
         chains = graph.parse(text, MARKERS).chains(leaves)
         assert {name: len(chain) for name, chain in chains.items()} == {name: depths[name] for name in names if name in depths}
         assert all(parent in parents[child] for chain in chains.values() for parent, child in zip(chain[1:], chain[2:]))
+
+
+@pytest.mark.parametrize("kind", ["uv.lock", "pyproject.toml", "poetry"])
+def test_the_named_extras_of_the_project_are_installed(project: Project, kind: str) -> None:
+    for name in ("queue", "wire", "mail"):
+        project.index.add(name)
+    project.declare("queue", more="[project.optional-dependencies]\nmy_net = ['wire']\nsend = ['mail']")
+    if kind == "uv.lock":
+        project.lock()
+    elif kind == "poetry":
+        optional = "".join(f"{name} = {{ version = '*', optional = true }}\n" for name in ("wire", "mail"))
+        Path("pyproject.toml").write_text(f"{POETRY}{optional}[tool.poetry.extras]\nmy_net = ['Wire']\nsend = ['mail']")
+    assert project.resolve() == "queue1"
+    assert project.resolve(extras=["My.Net"]) == "queue1 wire1" and "warning" not in project.said
+    with pytest.raises(BuildError, match="names post, but those of pyproject.toml are: my-net, send"):
+        project.resolve(extras=["post"])
+    with pytest.raises(BuildError, match="names the project itself"):
+        project.resolve(override=["shop[send]"])
+
+
+def test_extras_are_refused_beside_a_list_of_requirements(project: Project) -> None:
+    project.require("requirements.txt")
+    with pytest.raises(BuildError, match=r"add `\.\[send]`"):
+        project.resolve(extras=["send"])
+
+
+def test_psutil_is_left_out_with_a_warning(project: Project) -> None:
+    project.index.add("queue", metadata="Requires-Dist: psutil\n")
+    project.index.add("psutil", native=True)
+    project.declare("queue")
+    assert project.resolve() == "queue1" and "requires queue, which requires psutil" in project.said

@@ -1,5 +1,6 @@
 """The parts of process mode that need no node. EUSTON_FUZZ_ROUNDS makes the tests with random input run longer."""
 
+import _thread
 import contextlib
 import importlib
 import os
@@ -136,3 +137,33 @@ def test_a_process_pool_fails_with_the_remedy(source, caller, has_remedy, monkey
     with pytest.raises(ImportError) as failure:
         exec(source, {"__name__": caller, "ctypes": absent.Module("ctypes")})
     assert ("--pool threads" in str(failure.value)) == has_remedy
+
+
+BINDING = """
+class Address(ctypes.Structure):
+    _fields_ = [("data", ctypes.c_uint8 * 14), ("next", ctypes.POINTER(ctypes.c_int))]
+libc = ctypes.CDLL(ctypes.util.find_library("c"), use_errno=True)
+libc.getpid.restype = ctypes.c_int
+"""
+
+
+@pytest.mark.parametrize(
+    ("source", "is_build", "error"),
+    [
+        (BINDING, False, ""),
+        (BINDING, True, "ctypes.c_uint8"),
+        (BINDING + "libc.getpid()", False, "ctypes.CDLL().getpid"),
+        ("def load(): return ctypes.CDLL('c')\nload()", False, "ctypes.CDLL"),
+        (f"try: exec({BINDING!r})\nexcept KeyError: pass", False, "ctypes.c_uint8"),
+    ],
+)
+def test_only_a_declaration_whose_failure_no_caller_handles_succeeds(source, is_build, error, monkeypatch):
+    monkeypatch.setattr(absent.phase, "is_build", is_build)
+    errors = []
+    done = _thread.allocate_lock()
+    done.acquire()
+    monkeypatch.setattr(sys, "unraisablehook", lambda failure: (errors.append(str(failure.exc_value).split()[0]), done.release()))
+    # This thread has none of pytest's handlers on its stack.
+    _thread.start_new_thread(exec, (source + "\ndone.release()", {"ctypes": absent.Module("ctypes"), "done": done}))
+    assert done.acquire(timeout=60)
+    assert errors == [error] * bool(error)

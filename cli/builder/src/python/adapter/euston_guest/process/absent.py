@@ -1,17 +1,25 @@
-"""The standard modules that WASI lacks. Many packages import one and never use it, so only its use fails.
+"""The standard modules that WASI lacks, and psutil. Many packages import one and never use it, so only its use fails.
 
 An import directly within `try` still fails, because such code has an alternative.
 """
 
 import dis
+import os
 import sys
 from importlib.machinery import ModuleSpec, PathFinder
+from inspect import CO_NEWLOCALS
 from types import CodeType, FrameType, ModuleType
 from typing import Any, NoReturn
 
+from .. import phase
+from ..mounts import PACKAGES
 from .libraries import STANDARD_LIBRARY
 
 NAMES = set("bz2 ctypes ctypes.util ctypes.wintypes lzma mmap pty resource syslog termios tty _multiprocessing".split())
+# These only describe foreign code, which bindings do at their top level.
+DECLARATIONS = {f"ctypes.{name}" for name in "CDLL PyDLL cdll.LoadLibrary util.find_library POINTER CFUNCTYPE PYFUNCTYPE".split()}
+# It only translates the failure of its import.
+LOCKS = "multiprocessing.synchronize"
 IMPORT, HANDLE, EXIT_WITH = (dis.opmap[name] for name in ("IMPORT_NAME", "PUSH_EXC_INFO", "WITH_EXCEPT_START"))
 # The build observes `__import__`.
 MACHINERY = ("importlib", "importlib._bootstrap", "importlib._bootstrap_external", "euston_guest.inputs.spy")
@@ -31,13 +39,28 @@ class AbsentError(ImportError, NotImplementedError):
 class Member(type):
     """A class, so that it can appear in annotations, `isinstance`, `except` and lists of base classes."""
 
-    def refuse(cls, *_args: object, **_options: object) -> NoReturn:
-        raise AbsentError(f"{cls.__name__} is not available in WebAssembly{remedy(sys._getframe(1))}")
+    def refuse(cls, caller: FrameType) -> NoReturn:
+        raise AbsentError(f"{cls.__name__} is not available in WebAssembly{remedy(caller)}")
 
     def __getattr__(cls, name: str) -> Any:
         return member(cls.__name__, name)
 
-    __call__ = __index__ = __mul__ = __rmul__ = refuse
+    def __call__(cls, *_args: object, **_options: object) -> Any:
+        return cls.declare(cls.__name__ in DECLARATIONS, "()", sys._getframe(1))
+
+    def __mul__(cls, _length: object) -> Any:
+        return cls.declare(any(base.__name__.startswith("ctypes.") for base in cls.__mro__), "[]", sys._getframe(1))
+
+    def __index__(cls) -> NoReturn:
+        cls.refuse(sys._getframe(1))
+
+    def declare(cls, is_declaration: bool, suffix: str, caller: FrameType) -> "Member":
+        """A module's or class's body gets a result whose use fails."""
+        if not is_declaration or caller.f_code.co_flags & CO_NEWLOCALS or is_handled(caller):
+            cls.refuse(caller)
+        return Member(cls.__name__ + suffix, (Exception,), {})
+
+    __rmul__ = __mul__
 
 
 def member(owner: str, name: str) -> Member:
@@ -63,11 +86,26 @@ def is_in_try(code: CodeType, at: int) -> bool:
     return False
 
 
+def is_handled(frame: FrameType | None) -> bool:
+    """Whether a caller may have an alternative if this frame fails. The callers of a module in the snapshot are not known."""
+    while frame and not phase.is_build:
+        is_own = str(frame.f_globals.get("__name__")).partition(".")[0] in ("euston_guest", "importlib", "runpy")
+        if not is_own and is_in_try(frame.f_code, frame.f_lasti):
+            return True
+        frame = frame.f_back
+    return phase.is_build
+
+
+def is_absent(name: str) -> bool:
+    """The build marks a package that the project requires, and that cannot run."""
+    return name in NAMES or (name.partition(".")[0] == "psutil" and os.path.exists(PACKAGES / "psutil.absent"))
+
+
 def check_importer(name: str, caller: FrameType) -> None:
     frame = importer(caller)
     code, at = frame.f_code, frame.f_lasti
     is_import = frame is not caller or code.co_code[at] == IMPORT
-    if is_import and is_in_try(code, at):
+    if is_import and is_in_try(code, at) and (frame.f_globals.get("__name__") != LOCKS or is_handled(frame.f_back)):
         raise ModuleNotFoundError(f"No module named {name!r}{remedy(frame)}", name=name)
 
 
@@ -84,7 +122,7 @@ class Module(ModuleType):
 
 class Finder:
     def find_spec(self, name: str, path: Any, target: object = None) -> ModuleSpec | None:
-        if name not in NAMES:
+        if not is_absent(name):
             return None
         # The project or a package may supply it.
         own = None if path is not None else PathFinder.find_spec(name)
