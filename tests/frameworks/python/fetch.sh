@@ -51,6 +51,8 @@ if [ $# = 1 ]; then
     )
     # pytest runs the template's unit test.
     "$root/tests/fetch-pypi.sh" "$dir/venv" --compile-bytecode --requirement "$here/process/stock/requirements.txt" pytest
+    # NumPy needs a later Python than the other tests do.
+    [ -x "$dir/native-venv/bin/python" ] || micromamba create -qy -p "$dir/native-venv" -c conda-forge python=3.14
     "$root/tests/fetch-pypi.sh" "$dir/native-venv" --compile-bytecode --requirement "$here/native/requirements.txt"
 fi
 
