@@ -33,7 +33,7 @@ describe("commands", { concurrency: 4 }, () => {
   });
 
   test("a missing function throws its name", async () => {
-    const names = "child_process.spawn cluster.fork dgram.createSocket domain.create fs.watch http2.connect os.loadavg v8.serialize vm.createContext worker_threads.Worker".split(" ");
+    const names = "child_process.spawn cluster.fork dgram.createSocket domain.create http2.connect os.loadavg v8.serialize vm.measureMemory worker_threads.Worker".split(" ");
     const code = "for (const name of process.argv.slice(1)) try { new (require(name.split('.')[0])[name.split('.')[1]])() } catch (error) { console.log(error.code, error.message.split(' ')[0]) }";
     assert.equal((await inPod(["node", "-e", code, ...names])).stdout, names.map((name) => `ENOTSUP ${name}\n`).join(""));
   });

@@ -26,6 +26,7 @@ function codeOf(action) {
 const PROBES = {
   ...require("./chunks.cjs"),
   ...require("./files.cjs"),
+  ...require("./language.cjs"),
   cluster: () => [cluster.isPrimary, cluster.isMaster, cluster.isWorker, cluster.worker],
   os: () => [os.arch() === process.arch, os.totalmem() > os.freemem(), os.freemem() > 0, os.uptime() > 0, os.networkInterfaces().lo[0].cidr],
   memory() {

@@ -1,5 +1,6 @@
 // Probes for builtins.cjs: files in the working directory.
 
+const { once } = require("node:events");
 const fs = require("node:fs");
 const os = require("node:os");
 const path = require("node:path");
@@ -50,5 +51,38 @@ module.exports = {
     process.cwd = cwd;
     return names;
   },
+  async fileHandles() {
+    fs.writeFileSync("lines", "Zoë\r\n\nlast");
+    const [file, other, lines] = [await promises.open("lines"), await promises.open("lines"), []];
+    for await (const line of file.readLines()) lines.push(line);
+    return [lines, await new Response(other.readableWebStream()).text(), await other.close()];
+  },
+  async watch() {
+    fs.mkdirSync("w/inner", { recursive: true });
+    fs.writeFileSync("w/old", "");
+    const seen = [];
+    for (const [target, options, change] of [
+      ["w", {}, () => fs.mkdirSync("w/new")],
+      ["w/old", { encoding: "buffer" }, () => fs.appendFileSync("w/old", "a")],
+      ["w", { recursive: true }, () => fs.writeFileSync("w/inner/deep", "")],
+      ["w", {}, () => fs.rmSync("w/old")],
+    ]) {
+      const watcher = fs.watch(target, options);
+      change();
+      seen.push(await once(watcher, "change"));
+      await Promise.all([once(watcher, "close"), watcher.close()]);
+    }
+    const controller = new AbortController();
+    const events = promises.watch("w", { signal: controller.signal });
+    const [first] = await Promise.all([events.next(), promises.mkdir("w/promised")]);
+    controller.abort();
+    // It does not keep the process running.
+    fs.watch("w", { persistent: false });
+    return [seen, { ...first.value }, await codeOf(events.next()), await codeOf(promises.watch("absent").next())];
+  },
+  watchFile: () => new Promise((done) => {
+    const [seen, steps] = [[], [() => (fs.writeFileSync("draft", "abc"), fs.renameSync("draft", "polled")), () => fs.rmSync("polled"), () => (fs.unwatchFile("polled"), done(seen))]];
+    fs.watchFile("polled", { interval: 10 }, (current, previous) => (seen.push([current.size, previous.size, current.isFile()]), steps.shift()()));
+  }),
   nullDevice: () => [fs.writeFileSync(os.devNull, "a"), fs.readFileSync(os.devNull, "utf8")],
 };

@@ -3,6 +3,7 @@
 import { closeSync, copyFileSync, existsSync, mkdirSync, openSync, readdirSync, readSync, realpathSync, statSync, utimesSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { warn } from "./report.mjs";
+import { packageSettings } from "./settings.mjs";
 import { imagePath } from "./sources.mjs";
 
 export const OUTPUT = ".euston/build";
@@ -10,6 +11,8 @@ export const OUTPUT = ".euston/build";
 export const STAMP = ".euston/typescript-inputs";
 const LEFT_OUT = /^(\.(?!well-known$).*|node_modules)$/;
 const FILES_LEFT_OUT = /^(euston\.toml|.*\.(env|log)|env\..*(?<!\.[cm]?[jt]s)|.*[.-]lock(b|\.json|\.yaml)?|.*-(wal|shm|journal))$/;
+/** Native libraries and declarations of types, which a released project keeps. */
+const NEVER_LOADED = /\.(so(\.\d+)*|dylib|dll|d\.[cm]ts)$/;
 /** Each container gets a copy. */
 const BYTES_ADVISED = 50 << 20;
 
@@ -49,14 +52,17 @@ export function copyProject(files, directories = []) {
 
 /** @param {Iterable<string>} packages The directories of those whose files the image needs. @param {import("./listing.mjs").Listing} listing */
 export function copiedFiles(packages, listing) {
+  const { followsProject } = packageSettings();
   return [...packages].flatMap((directory) => {
     // A package of the workspace is a link into the project.
     const real = relative(".", realpathSync(directory));
-    return packageFiles(directory).filter((path) => !/\.(map|md|node|ts)$|\/tests?\//.test(path) && !listing.whyRefused(join(real, relative(directory, path))));
+    return packageFiles(directory).filter((path) => !/\.(map|md|node|ts)$|\/tests?\//.test(path) && !(followsProject && NEVER_LOADED.test(path)) && !listing.whyRefused(join(real, relative(directory, path))));
   });
 }
 
-/** @param {Iterable<string>} packages @param {import("./listing.mjs").Listing} listing */
+/** Returns the files that the image has. Of two with the same place in it, that is the later one. @param {Iterable<string>} packages @param {import("./listing.mjs").Listing} listing */
 export function copyPackages(packages, listing) {
-  for (const path of copiedFiles(packages, listing)) copy(path, join(OUTPUT, "shared", imagePath(path, false)));
+  const sources = new Map(copiedFiles(packages, listing).map((path) => [imagePath(path, false), path]));
+  for (const [target, path] of sources) copy(path, join(OUTPUT, "shared", target));
+  return new Set(sources.values());
 }

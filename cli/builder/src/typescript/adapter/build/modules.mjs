@@ -61,6 +61,7 @@ export const ABORT_CONTROLLER = "module.exports = Object.assign(AbortController,
 export const PROCESS_PACKAGES = {
   "better-sqlite3": `require("./process/sqlite/better-sqlite3.ts").default`,
   "fs-ext": `require("./process/fs-ext.ts").default`,
+  "thread-stream": `require("./process/thread-stream.ts").default`,
   // The build has already done their work.
   ...Object.fromEntries(["ts-node/register", "ts-node/register/transpile-only", "tsx/cjs", "tsconfig-paths/register", "source-map-support/register"].map((name) => [name, "{}"])),
 };

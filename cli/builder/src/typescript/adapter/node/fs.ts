@@ -11,6 +11,7 @@ import { pathCalls } from "./fs/paths.ts";
 import { Dirent, Stats } from "./fs/stats.ts";
 import { ReadStream, WriteStream } from "./fs/streams.ts";
 import { unixCalls } from "./fs/unix.ts";
+import { unwatchFile, watch, watchEvents, watchFile } from "./fs/watch.ts";
 import { missingMembers } from "./missing.ts";
 
 type Call = (...args: unknown[]) => unknown;
@@ -109,6 +110,23 @@ class FileHandle extends EventEmitter {
     return WriteStream("", { ...options, fd: this });
   }
 
+  readLines(options?: object): unknown {
+    // It uses the standard streams when it is imported.
+    const { createInterface } = require("node:readline") as typeof import("node:readline");
+    return createInterface({ input: ReadStream("", { ...options, fd: this }) });
+  }
+
+  readableWebStream({ autoClose = false } = {}): ReadableStream<Uint8Array> {
+    const finish = (): Promise<void> | undefined => (autoClose ? this.close() : undefined);
+    const pull = async (controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> => {
+      const { bytesRead, buffer } = (await withPromise("read")(this)) as { bytesRead: number; buffer: Buffer };
+      if (bytesRead > 0) return controller.enqueue(new Uint8Array(buffer.subarray(0, bytesRead)));
+      await finish();
+      controller.close();
+    };
+    return new ReadableStream({ pull, cancel: finish }, { highWaterMark: 0 });
+  }
+
   async close(): Promise<void> {
     if (this.fd < 0) return;
     fileCalls.close(this.fd);
@@ -121,10 +139,11 @@ class FileHandle extends EventEmitter {
   }
 }
 
-const watching = missingMembers("fs", "watch watchFile unwatchFile", "WASI does not report changes");
-const promises: Record<string, unknown> = { constants: { ...constants }, watch: watching.watch, open: async (...args: unknown[]) => new FileHandle((await withPromise("open")(...args)) as number) };
+const promises: Record<string, unknown> = { constants: { ...constants }, watch: watchEvents, open: async (...args: unknown[]) => new FileHandle((await withPromise("open")(...args)) as number) };
 const fs: Record<string, unknown> = {
-  ...watching,
+  watch,
+  watchFile,
+  unwatchFile,
   ...Object.fromEntries(Object.entries(constants).filter(([name]) => name.endsWith("_OK"))),
   constants: promises.constants,
   promises,

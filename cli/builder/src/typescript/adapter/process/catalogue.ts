@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from "node:fs";
 import type { Descriptor } from "wasi:filesystem/types@0.2.12";
 import { at } from "../node/fs/mounts.ts";
 import type { Member } from "./command.ts";
-import { type Description, type Factory, libraries, lineTables, NO_IMPORTS, type Target } from "./positions.ts";
+import { type Description, type Factory, libraries, lineTables, NO_IMPORTS, type Patch, type Target } from "./positions.ts";
 
 /** What commands and computed imports can refer to. */
 export interface Names {
@@ -21,8 +21,8 @@ export interface Names {
 }
 
 interface Index extends Names {
-  /** With the offsets of each in the file `code`. */
-  modules: Record<string, Description & { start: number; end: number }>;
+  /** With the offsets of each in the file `code`. If the image has a module's source file, that has only a patch for it. */
+  modules: Record<string, Description & { start: number; end: number; isInFile?: true }>;
 }
 
 const SUFFIXES = ["", ".js", ".json", ".ts", ".tsx", ".jsx", "/index.js", "/index.json", "/index.ts"];
@@ -36,6 +36,13 @@ function readText(file: Descriptor, start: number, end: number): string {
     text += decoder.decode(bytes, { stream: (start += bytes.length) < end });
   }
   return text;
+}
+
+/** The edits do not fit a file that the container has replaced. */
+function applyPatch(source: string, { length, start, edits }: Patch): string {
+  let [code, offset] = [start, 0];
+  for (const [from, to, text] of source.length === length ? edits : []) [code, offset] = [code + source.slice(offset, from) + text, to];
+  return `${code}${source.slice(offset)}\n})`;
 }
 
 class Archive {
@@ -61,8 +68,9 @@ class Archive {
   }
 
   read(id: string): string {
-    const { start, end } = this.index.modules[id];
+    const { start, end, isInFile } = this.index.modules[id];
     const text = readText((this.#code ??= this.#open("code")), start, end);
+    if (isInFile) return applyPatch(decoder.decode(readFileSync(pathOf(id))), JSON.parse(text) as Patch);
     lineTables.set(id, text.slice(0, text.indexOf("\n")));
     return text.slice(text.indexOf("\n") + 1);
   }
@@ -80,16 +88,23 @@ export function names(): Names {
 
 /** The container may have mounted or written it, so it takes precedence over the build's copy. */
 function isJsonFile(id: string): boolean {
-  return id.endsWith(".json") && !(isPackage(id) && (libraries.has(id) || id in packages.index.modules)) && existsSync(pathOf(id));
+  if (!id.endsWith(".json") || libraries.has(id)) return false;
+  const stored = (isPackage(id) ? packages : project).index.modules[id];
+  return stored?.isInFile ?? (!(stored && isPackage(id)) && existsSync(pathOf(id)));
 }
 
 export function describe(id: string): Description | undefined {
   return libraries.get(id) ?? (isPackage(id) ? packages : project).index.modules[id] ?? (isJsonFile(id) ? NO_IMPORTS : undefined);
 }
 
+/** Stack traces show the name. */
+export function withName(code: string, name: string): string {
+  return `${code}\n//# sourceURL=module:${encodeURI(name)}`;
+}
+
 export function evaluateScript(code: string, name: string): unknown {
   // oxlint-disable-next-line no-eval
-  return (0, eval)(`${code}\n//# sourceURL=module:${encodeURI(name)}`);
+  return (0, eval)(withName(code, name));
 }
 
 /** For a module that has a description. */

@@ -17,7 +17,7 @@ import { isUtc, setTimeZone } from "./intl/local-time.ts";
 import { setDefaultLocale } from "./intl/locales.ts";
 import { exit, handleErrors, watchSignals } from "./life.ts";
 import { hasWork, runLoop } from "./loop.ts";
-import { configureCollector } from "./memory.ts";
+import { clearFreeMemory, configureCollector } from "./memory.ts";
 import { instantiate, loader, Module } from "./modules.ts";
 import { findDeferred, preload } from "./preload.ts";
 import { settings } from "./settings.ts";
@@ -52,6 +52,7 @@ export function prepare(builtins: typeof loader.builtins): void {
     throw new Error("the snapshot is discarded");
   }
   resumeModules = preload(settings.deferred);
+  clearFreeMemory();
   enterContext(engineContext);
 }
 

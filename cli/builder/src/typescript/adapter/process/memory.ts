@@ -22,6 +22,16 @@ export function configureCollector(): void {
   view.setFloat64(FREQUENT_GROWTH, 1.5, true);
 }
 
+/** Overwrites the allocator's free blocks with zeros, which a snapshot does not store. */
+export function clearFreeMemory(): void {
+  collect();
+  const blocks: ArrayBuffer[] = [];
+  // The memory grows only when no block of the size is left.
+  for (const size of [MIB / 4, MIB / 64, MIB / 512]) for (const before = memoryBytes(); memoryBytes() === before; ) blocks.push(new ArrayBuffer(size));
+  blocks.length = 0;
+  collect();
+}
+
 /** The size of the collected heap, without the nursery. */
 export function heapBytes(): number {
   const { buffer, byteOffset } = collectorSettings();

@@ -16,11 +16,19 @@ export interface Description {
   imported: Record<string, Target>;
 }
 
+/** What turns a CommonJS file of this length into its module: pairs of offsets, and the text that replaces the part between them. */
+export interface Patch {
+  length: number;
+  start: string;
+  edits: [number, number, string][];
+}
+
 export const NO_IMPORTS: Description = { format: "script", isDeclaredModule: false, required: {}, imported: {} };
 
 interface Library extends Description {
   id: string;
-  /** Where it starts in libraries.js. */
+  /** The engine's source file that has it, and where it starts there. */
+  script: string;
   line: number;
   lines: string;
   /** The modules that it always imports. */
@@ -34,11 +42,12 @@ declare const eustonLibraries: Library[];
 export const libraries = new Map(eustonLibraries.map((library) => [library.id, library]));
 /** For each module, the source line of each compiled line, separated by commas. Empty if they are the same. */
 export const lineTables = new Map(eustonLibraries.map(({ id, lines }) => [id, lines]));
+const byScript = Map.groupBy(eustonLibraries, ({ script }) => script);
 
 /** The adapter's code has no file. */
 export function locate(script: string, line: number, _column: number): { file?: string; line?: number } | undefined {
   if (script === "app.js") return {};
-  const library = script.endsWith("libraries.js") && !script.startsWith("module:") ? eustonLibraries.findLast((one) => one.line <= line) : undefined;
+  const library = script.startsWith("module:") ? undefined : byScript.get(script.slice(script.lastIndexOf("/") + 1))?.findLast((one) => one.line <= line);
   if (!library && !script.startsWith("module:")) return undefined;
   const [file, compiled] = library ? [library.id, line - library.line + 1] : [decodeURI(script.slice("module:".length)), line];
   const table = lineTables.get(file);

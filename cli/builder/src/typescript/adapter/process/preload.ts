@@ -38,8 +38,8 @@ function instrument(): void {
   process.env = new Proxy(process.env, { set: (target, name, value) => (noteUse(`the variable ${String(name)}`), Reflect.set(target, name, value)) });
 }
 
-/** The modules that use the container or fail while they are evaluated, and those that import them. */
-export function findDeferred(): { deferred: string[]; reasons: string[]; reads: object } {
+/** `deferred` are the modules that use the container or fail while they are evaluated, and those that import them. `needed` are all that were looked up. */
+export function findDeferred(): { deferred: string[]; reasons: string[]; needed: string[]; reads: object } {
   const [deferred, reasons, stack] = [new Set<string>(), new Map<string, string>(), [] as string[]];
   const deferStack = (): void => stack.forEach((id) => deferred.add(id));
   const review = (): void => {
@@ -61,6 +61,8 @@ export function findDeferred(): { deferred: string[]; reasons: string[]; reads: 
     }
   };
   instrument();
+  const [needed, find] = [new Set<string>(), libraries.get.bind(libraries)];
+  libraries.get = (id) => (needed.add(id), find(id));
   const restore = checkpoint();
   // Without a deferred module, another one may be the first to fill a cache.
   for (let count = -1; count < deferred.size; ) {
@@ -80,7 +82,7 @@ export function findDeferred(): { deferred: string[]; reasons: string[]; reads: 
     restore();
     resetVariables();
   }
-  return { deferred: [...deferred], reasons: [...reasons.values()], reads: readsOfBuild() };
+  return { deferred: [...deferred], reasons: [...reasons.values()], needed: [...needed], reads: readsOfBuild() };
 }
 
 /** The container calls the result, with whether it runs the entry without arguments or a terminal. */

@@ -2,6 +2,7 @@
 
 import { STATUS_CODES } from "unenv/node/http";
 import { send } from "#mode/outgoing.ts";
+import { readDataUrl } from "./data-url.ts";
 import { fill, isWhole, Request, Response, takeContent, toStream } from "./messages.ts";
 import { failure, type Received } from "./send.ts";
 
@@ -23,10 +24,18 @@ function toResponse(method: string, { status, headers: list, body }: Received): 
   return Object.assign(response, { status, statusText: (STATUS_CODES as Record<number, string>)[status] ?? "", type: "basic" });
 }
 
+function dataResponse(url: URL, method: string): Response {
+  const data = readDataUrl(url);
+  if (!data) throw new TypeError("fetch failed", { cause: new Error("the data: URL is not valid") });
+  const response = new Response(method === "HEAD" ? null : (data.bytes as BodyInit), { headers: { "content-type": data.type } });
+  return Object.assign(response, { statusText: "OK", type: "basic", url: url.href.split("#")[0] });
+}
+
 export async function fetch(input: Request | URL | string, init?: RequestInit): Promise<Response> {
   const request = new Request(input, init ?? undefined);
   const headers = request.headers;
   let [method, url, content] = [request.method, new URL(request.url), takeContent(request)];
+  if (url.protocol === "data:") return request.signal.throwIfAborted(), dataResponse(url, method);
   if (!headers.has("accept")) headers.set("accept", "*/*");
   if (!headers.has("user-agent")) headers.set("user-agent", "euston");
   // A proxy passes on its client's list, but only these are decoded.

@@ -6,6 +6,7 @@ import { CryptoKey } from "../node/crypto/web/key.ts";
 import { subtle, SubtleCrypto } from "../node/crypto/web/subtle.ts";
 import process from "../node/process.ts";
 import { fromFetch, listen } from "#mode/exchange.ts";
+import { Date } from "./date.ts";
 import { fetch } from "./fetch.ts";
 import { formatWithOptions } from "./inspect.ts";
 import { engineTask, now } from "#mode/loop.ts";
@@ -42,6 +43,7 @@ const globals = {
   process,
   Buffer,
   CryptoKey,
+  Date,
   SubtleCrypto,
   fetch,
   Request,

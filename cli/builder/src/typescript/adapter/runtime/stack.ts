@@ -80,3 +80,27 @@ Error.captureStackTrace = (target: object, hidden?: { name: string }): void => {
   };
   Object.defineProperty(target, "stack", { configurable: true, get, set: setStack });
 };
+
+const { getOwnPropertyDescriptor, getOwnPropertyNames } = Object;
+const ENGINE_FIELDS = ["fileName", "lineNumber", "columnNumber"];
+
+/** Gives an error the own properties that it has in V8: `stack` first, and none of the engine's. */
+function conform(error: Error): void {
+  if (getOwnPropertyDescriptor(error, "columnNumber")?.enumerable !== false || !Object.isExtensible(error)) return;
+  const own = new Map(getOwnPropertyNames(error).map((name) => [name, getOwnPropertyDescriptor(error, name) as PropertyDescriptor]));
+  for (const name of own.keys()) Reflect.deleteProperty(error, name);
+  Reflect.defineProperty(error, "stack", own.get("stack") ?? { configurable: true, get: () => stackOf(error, framesOf(error)), set: setStack });
+  for (const [name, descriptor] of own) if (descriptor.enumerable || !ENGINE_FIELDS.includes(name)) Reflect.defineProperty(error, name, descriptor);
+}
+
+// The engine creates errors without calling JavaScript, so an error changes when a program first lists its hidden properties.
+for (const [holder, name] of [[Object, "getOwnPropertyNames"], [Object, "getOwnPropertyDescriptors"], [Reflect, "ownKeys"]] as const) {
+  const list = Reflect.get(holder, name) as (target: unknown) => object;
+  const replacement = (target: unknown): object => {
+    const result = list(target);
+    // Any other test would call the traps of a proxy.
+    const isCandidate = Array.isArray(result) ? result[2] === "columnNumber" : "columnNumber" in result;
+    return isCandidate && target instanceof Error ? (conform(target), list(target)) : result;
+  };
+  Reflect.set(holder, name, Object.defineProperty(replacement, "name", { value: name }));
+}

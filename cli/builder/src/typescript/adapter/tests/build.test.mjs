@@ -16,7 +16,9 @@ import { rewrite } from "../build/handler/rewrite.mjs";
 import { LISTING, Listing } from "../build/listing.mjs";
 import { sectionsOf } from "../build/nest.mjs";
 import { layoutOf } from "../build/packages/workspace.mjs";
+import { BundledServer } from "../build/process/bundled.mjs";
 import { Graph } from "../build/process/graph.mjs";
+import { chooseLibraries } from "../build/process/libraries.mjs";
 import { plan } from "../build/process/plan.mjs";
 
 function project(context, files) {
@@ -113,13 +115,13 @@ test("a process's snapshot leaves out the packages that depend on their containe
   assert.deepEqual([ignoring.stderr, readdirSync(join(cwd, ".euston/build/files/app"))], [".dockerignore excludes local.js\n", ["app.js"]]);
 });
 
-/** The plan for app.js, and what the build has printed. */
-async function planOf(context, files, lists = {}, isEnforced = false) {
+/** The plan for the entry, and what the build has printed. */
+async function planOf(context, files, lists = {}, isEnforced = false, { entry = "app.js", server = undefined, commands = [] } = {}) {
   const [home, write] = [process.cwd(), context.mock.method(process.stderr, "write", () => true)];
   process.chdir(project(context, files));
-  const graph = new Graph((name) => import(name), "", new Listing({ ...JSON.parse(readFileSync(LISTING, "utf8")), ...lists }, isEnforced));
-  const planned = await plan(graph, "app.js", layoutOf("app.js", isEnforced), []).finally(() => graph.close(true)).finally(() => process.chdir(home));
-  return { ...planned, said: write.mock.calls.map((call) => call.arguments[0]).join("") };
+  const graph = new Graph((name) => import(name), "", new Listing({ ...JSON.parse(readFileSync(LISTING, "utf8")), ...lists }, isEnforced), server);
+  const planned = await plan(graph, entry, layoutOf(entry, isEnforced), commands).finally(() => graph.close(true)).finally(() => process.chdir(home));
+  return { ...planned, graph, said: write.mock.calls.map((call) => call.arguments[0]).join("") };
 }
 
 test("the image has what computed names can import, and the build lists missing modules", async (context) => {
@@ -136,8 +138,33 @@ test("the image has what computed names can import, and the build lists missing 
 test("a process may import WebSockets, and a package's native dependency may fall back", async (context) => {
   const packages = { "ws/index.js": 'require("fast")', "fast/index.js": 'try { require("./a.node") } catch {}', "fast/a.node": "", "fast/binding.gyp": "" };
   const { snapshot, said } = await planOf(context, { "app.js": 'import "ws";', ...Object.fromEntries(Object.entries(packages).map(([path, text]) => [`node_modules/${path}`, text])) });
-  assert.deepEqual(snapshot, ["node_modules/fast/index.js", "node_modules/ws/index.js"]);
+  assert.deepEqual(snapshot, ["node_modules/ws/index.js", "node_modules/fast/index.js"]);
   assert.match(said, /^warning: app.js:1: the WebSocket connections of ws fail.*\n.*them: native code \(fast\)\n$/);
+});
+
+test("a bundled server's image has the project's copy of the framework only for a command", async (context) => {
+  const entry = ".next/standalone/server.js";
+  const files = {
+    "package.json": '{ "dependencies": { "next": "1", "pg": "1" } }',
+    "app/page.js": 'require("next/headers")',
+    [entry]: 'require("next")',
+    ".next/standalone/.next/static/chunk.js": "",
+    ".next/standalone/node_modules/next/index.js": '() => require("next/compiler")',
+    ...Object.fromEntries(["next/index.js", "next/headers.js", "next/compiler.js", "pg/index.js"].map((path) => [`node_modules/${path}`, "__dirname"])),
+  };
+  const server = BundledServer.of(entry, () => true);
+  const [pruned, named, released] = [await planOf(context, files, {}, true, { entry, server }), await planOf(context, files, {}, true, { entry, server, commands: [["node", "app/page.js"]] }), await planOf(context, files, {}, false, { entry })];
+  assert.deepEqual([pruned.project, pruned.snapshot, pruned.shared, pruned.readers], [[entry, "app/page.js"], [".next/standalone/node_modules/next/index.js"], ["node_modules/pg/index.js"], ["node_modules/pg"]]);
+  assert.deepEqual([named.shared[0], named.readers], ["node_modules/next/headers.js", ["node_modules/next", "node_modules/pg"]]);
+  assert.deepEqual([released.project.length, released.snapshot.length, released.shared.length], [3, 2, 3]);
+});
+
+test("the snapshot has a large module only if the start needs it", async (context) => {
+  const large = `/*${" ".repeat(3 << 20)}*/`;
+  const packages = { "index.js": 'require("./eager"); () => [require("./lazy"), require("./small")]', "eager.js": large, "lazy.js": large, "small.js": "" };
+  const { graph, snapshot, imported } = await planOf(context, { "app.js": 'import "a";', ...Object.fromEntries(Object.entries(packages).map(([path, text]) => [`node_modules/a/${path}`, text])) });
+  const chosen = (roots) => chooseLibraries(graph, snapshot, roots).map((path) => path.slice("node_modules/a/".length));
+  assert.deepEqual([chosen(imported), chosen([...imported, "node_modules/a/lazy.js"]).length], [["eager.js", "index.js", "small.js"], 4]);
 });
 
 test("an optional file stays only if its importer cannot load without it", async (context) => {

@@ -10,6 +10,11 @@ import { isIP } from "../process/network/addresses.ts";
 import { readResponse } from "../process/network/http1.ts";
 import { searchParamsOf } from "../process/search-params.ts";
 import { parseStatements } from "../process/sqlite/text.ts";
+import { readDataUrl } from "../runtime/data-url.ts";
+import { parseDate } from "../runtime/date-text.ts";
+
+// The engine's local time.
+process.env.TZ = "UTC";
 
 /** The response or the kind of failure, if the bytes arrive in parts of this size. */
 async function receive(bytes: Buffer, size: number): Promise<unknown> {
@@ -45,6 +50,18 @@ function checkWorkspace(text: string): void {
   }
 }
 
+async function checkDataUrl(text: string): Promise<void> {
+  const url = URL.parse(`data:${text}`);
+  if (!url) return;
+  const expected = await fetch(url).then(async (response) => ({ type: response.headers.get("content-type"), bytes: Buffer.from(await response.arrayBuffer()) }), () => undefined);
+  assert.deepEqual(readDataUrl(url), expected);
+}
+
+/** V8 reads only nine digits of a number, and skips the invalid year -000000. */
+function checkDate(text: string): void {
+  if (!/\d{10}|^-0{6}/.test(text)) assert.equal(parseDate(text), Date.parse(text), text);
+}
+
 /** A seed and a check. */
 export const TARGETS: [string, (text: string, bytes: Buffer) => unknown][] = [
   ["HTTP/1.1 200 OK\r\na: b\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n", async (_, bytes) => assert.deepEqual(await receive(bytes, 3), await receive(bytes, bytes.length))],
@@ -53,6 +70,9 @@ export const TARGETS: [string, (text: string, bytes: Buffer) => unknown][] = [
   ["A='b c' node --no-warnings -r d --env-file=e a.js", checkCommand],
   ["packages:\n  - apps/{a,b}* # c\n  - '!**/d'\ne: [f]", checkWorkspace],
   ["SELECT ';', ?2, :a /* ; */; CREATE TRIGGER t BEGIN [;]; END; -- ;", (text) => parseStatements(text).forEach((one) => assert.deepEqual(parseStatements(one.text), [one]))],
+  ['Text/Plain; a="b\\"";C=d;base64,Wm/D%71w==#e', checkDataUrl],
+  ["Mon, 5 Jan 24 1:02:03.4 pm GMT+0130 (a)", checkDate],
+  ["2024-01-31T23:59:58.1234+01:30", checkDate],
 ];
 
 export async function fuzz(data: Buffer): Promise<void> {

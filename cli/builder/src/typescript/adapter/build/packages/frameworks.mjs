@@ -3,8 +3,8 @@
 import { cpSync, existsSync, mkdirSync, readdirSync, realpathSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
-import { manifestIn, networkOptions, NPM_OPTIONS, readIfPresent, run } from "../install.mjs";
-import { BuildError, say, warn } from "../report.mjs";
+import { networkOptions, NPM_OPTIONS, readIfPresent, run } from "../install.mjs";
+import { BuildError, say } from "../report.mjs";
 import { ancestors, dependenciesOf } from "./workspace.mjs";
 
 /** @typedef {(variables: Record<string, string>) => void} Build Runs the script with further variables. */
@@ -43,10 +43,6 @@ function buildNext(directory, root, build) {
     cpSync(join(directory, name), join(server, name), { recursive: true, preserveTimestamps: true, verbatimSymlinks: true });
   }
   say(`the server of Next.js is ${join(server, "server.js")}`);
-  const version = manifestIn(findPackage("next", directory) ?? "")?.version ?? "";
-  if (version.localeCompare("16.5", "en", { numeric: true }) < 0 && existsSync(join(directory, output, "server/app"))) {
-    warn(`the App Router of Next.js ${version} needs vm.runInNewContext, which a sandbox lacks, so its pages fail; update next to 16.5 or later`);
-  }
 }
 
 /** Installs the Node.js adapter where it finds the project's SvelteKit, but no manager lists it. Returns its directory. @param {string} directory @param {string} root @param {string} version */

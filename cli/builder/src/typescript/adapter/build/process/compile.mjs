@@ -3,6 +3,7 @@
 import { extname } from "node:path";
 import { BuildError } from "../report.mjs";
 import { describe, expandProperties, isOwn, LOADERS } from "../sources.mjs";
+import { indirectImports } from "./computed.mjs";
 import { linkModule } from "./esm.mjs";
 import { BCRYPT_SHORTCUT } from "./passwords.mjs";
 import { propertyClasses } from "./properties.mjs";
@@ -14,6 +15,7 @@ import { analyse } from "./syntax.mjs";
  * @typedef {object} Compiled
  * @property {string} code A function expression.
  * @property {string} lines The source line of each of its lines, separated by commas. Empty if they are the same.
+ * @property {{ length: number, start: string, edits: import("./esm.mjs").Edit[] }} [patch] See process/positions.ts. A JSON file needs no edits.
  * @property {"script" | "module" | "async"} format
  * @property {boolean} isStrict
  * @property {Import[]} imports
@@ -62,13 +64,15 @@ async function transpile(path, text, { esbuild, oxc, codec, metadata }, keepName
   }
 }
 
-/** No edit adds or removes a line. @param {string} text @param {import("./esm.mjs").Edit[]} edits */
+/** In order, and such that none adds or removes a line. @param {string} text @param {import("./esm.mjs").Edit[]} edits @returns {import("./esm.mjs").Edit[]} */
+function keepingLines(text, edits) {
+  return edits.sort((a, b) => a[0] - b[0] || a[1] - b[1]).map(([start, end, replacement]) => [start, end, replacement + "\n".repeat(lineCount(text.slice(start, end)) - 1)]);
+}
+
+/** @param {string} text @param {import("./esm.mjs").Edit[]} edits In order. */
 function applyEdits(text, edits) {
   let [result, offset] = ["", 0];
-  for (const [start, end, replacement] of edits.sort((a, b) => a[0] - b[0] || a[1] - b[1])) {
-    result += text.slice(offset, start) + replacement + "\n".repeat(lineCount(text.slice(start, end)) - 1);
-    offset = end;
-  }
+  for (const [start, end, replacement] of edits) [result, offset] = [result + text.slice(offset, start) + replacement, end];
   return result + text.slice(offset);
 }
 
@@ -110,7 +114,8 @@ function computedNames({ paths, names }) {
 export async function compile(path, source, isDeclaredModule, tools) {
   source = source.replace(/^\uFEFF/, "");
   if (path.endsWith(".json") || TEXT_FILES.includes(extname(path))) {
-    return { code: `${START}module.exports=${path.endsWith(".json") ? "JSON.parse" : ""}(${JSON.stringify(source)})})`, lines: "", format: "script", isStrict: true, imports: [], classes: propertyClasses([source]) };
+    const patch = path.endsWith(".json") ? { length: source.length, start: "", edits: [] } : undefined;
+    return { patch, code: `${START}module.exports=${path.endsWith(".json") ? "JSON.parse" : ""}(${JSON.stringify(source)})})`, lines: "", format: "script", isStrict: true, imports: [], classes: propertyClasses([source]) };
   }
   const { text, program, lines, hasModuleSyntax, found, usesTypes } = await parse(path, source, tools);
   const isModule = hasModuleSyntax || found.hasTopLevelAwait || (isDeclaredModule && !found.names.has("exports"));
@@ -124,12 +129,16 @@ export async function compile(path, source, isDeclaredModule, tools) {
     else edits.push([start, end, regex ? expandProperties(regex, tools.rewritePattern) : "$euston.meta"]);
   }
   for (const { arguments: [first, last] } of found.patternCalls) edits.push([first.start, first.start, "...$euston.pattern("], [last.end, last.end, ")"]);
+  for (const { start, end } of found.importFunctions) edits.push([start, end, "(name=>$euston.import(name))"]);
 
-  const body = applyEdits(text, edits);
+  const ordered = keepingLines(text, edits);
+  const body = applyEdits(text, ordered);
   const lineAt = (/** @type {number} */ offset, line = lineCount(text.slice(0, offset))) => lines[line - 1] ?? line;
+  for (const specifier of indirectImports(path)) found.imports.push({ specifier, kind: "dynamic-import", start: 0, isEager: false, isInTry: false });
   const modules = found.imports.map(({ specifier }) => specifier.replace(/^node:/, ""));
   return {
     code: linked ? `${START}"use strict";return ${found.hasTopLevelAwait ? "async " : ""}function*(){${linked.header}yield;${body}\n}})` : `${START}${body}\n})`,
+    patch: linked || text !== source ? undefined : { length: text.length, start: START, edits: ordered },
     lines: lines.join(),
     format: found.hasTopLevelAwait ? "async" : isModule ? "module" : "script",
     isStrict: isModule || (/** @type {any} */ (program.body[0])?.directive === "use strict" && !found.names.has("await")),

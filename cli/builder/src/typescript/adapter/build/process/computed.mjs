@@ -8,6 +8,16 @@ import { packageName } from "../modules.mjs";
 import { isOwn } from "../sources.mjs";
 
 const NOT_LOADED = /(^|\/)(tests?|__tests__|examples?|benchmarks?|bin|docs?)\/|\.(test|spec|min)\.[cm]?js$/;
+/** The files that a package loads by a name that another of its files or a worker gets. @type {[RegExp, string[]][]} */
+const INDIRECT = [
+  [/(^|\/)node_modules\/pino\/lib\/transport\.js$/, ["./worker.js", "../file.js"]],
+  [/(^|\/)node_modules\/pdfjs-dist\/(legacy\/)?build\/pdf(\.min)?\.mjs$/, ["./pdf.worker.mjs"]],
+];
+
+/** The specifiers that a file imports without showing it. @param {string} path */
+export function indirectImports(path) {
+  return INDIRECT.find(([pattern]) => pattern.test(path))?.[1] ?? [];
+}
 
 /** Where a package is installed, as a file sees it. @param {string} name @param {string} [importer] */
 export function packageDirectory(name, importer = "package.json") {

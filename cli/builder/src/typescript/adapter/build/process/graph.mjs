@@ -11,7 +11,7 @@ import { metadataCompiler } from "./decorators.mjs";
 import { passwordModule } from "./passwords.mjs";
 
 /** @typedef {import("./compile.mjs").Import & { target: string }} Edge See `Target` in process/positions.ts. */
-/** @typedef {Omit<import("./compile.mjs").Compiled, "code" | "lines" | "imports"> & { imports: Edge[], stamp: string, digest: string, isDeclaredModule: boolean, error?: string }} Unit */
+/** @typedef {Omit<import("./compile.mjs").Compiled, "code" | "lines" | "imports"> & { imports: Edge[], stamp: string, digest: string, bytes: number, isDeclaredModule: boolean, error?: string }} Unit */
 
 const CACHE = ".euston/typescript-modules";
 const INDEX = join(CACHE, "index.json");
@@ -57,10 +57,12 @@ export class Graph {
   /**
    * @param {(name: string) => Promise<any>} load @param {string} settings A change discards the cache.
    * @param {import("../listing.mjs").Listing} listing A change of its files discards the targets of the project's imports.
+   * @param {import("./bundled.mjs").BundledServer} [server]
    */
-  constructor(load, settings, listing) {
+  constructor(load, settings, listing, server) {
     const { files } = listing;
     this.listing = listing;
+    this.server = server;
     const layout = digest(files.join("\0"));
     this.#typesStamp = digest(...files.filter((path) => /\.[cm]?tsx?$/.test(path)).map(stampOf));
     this.#load = load;
@@ -94,6 +96,8 @@ export class Graph {
     if (INTERFACE.test(specifier)) return specifier;
     if (specifier === "euston" || specifier === "abort-controller" || isPlainHonoServer(specifier, importer)) return `adapter:${specifier}`;
     if (Object.hasOwn(PROCESS_PACKAGES, specifier)) return `adapter:${specifier}`;
+    // To read a document, PDF.js needs only the classes that this native package has in JavaScript, such as DOMMatrix.
+    if (specifier === "@napi-rs/canvas" && importer.includes("node_modules/pdfjs-dist/")) specifier += "/geometry.js";
     const replacement = passwordModule(specifier, importer);
     if (replacement) return replacement;
     const key = `${kind} ${dirname(importer)} ${specifier}`;
@@ -104,6 +108,7 @@ export class Graph {
     // Many programs import these for an optional feature. A connection fails when it is made.
     const reason = NEEDS_WEBSOCKETS.test(specifier) ? undefined : whyUnsupported(specifier, path, "process", !isOwn(importer));
     if (reason || external || !path.startsWith("/")) return `!${reason ?? `Cannot find module '${specifier}'`}`;
+    if (this.server?.isLeftOut(importer, relative(".", path))) return `!Cannot find module '${specifier}'`;
     if (isOwn(importer)) this.#cache.targets[key] = relative(".", path);
     return this.#unlessRefused(specifier, relative(".", path));
   }
@@ -127,7 +132,7 @@ export class Graph {
       const error = failure instanceof BuildError ? failure.message : `${path}: ${failure.message}`;
       return { error, code: `(function(){throw new SyntaxError(${JSON.stringify(error)})})`, lines: "", format: "script", isStrict: true, imports: [] };
     });
-    const unit = { ...rest, imports: imports.map((one) => ({ ...one, target: "" })), stamp: this.#withTypes(stamp, rest), isDeclaredModule, digest: digest(lines, code) };
+    const unit = { ...rest, imports: imports.map((one) => ({ ...one, target: "" })), stamp: this.#withTypes(stamp, rest), isDeclaredModule, digest: digest(lines, code), bytes: code.length };
     writeFileSync(join(CACHE, unit.digest), `${lines}\n${code}`);
     return unit;
   }

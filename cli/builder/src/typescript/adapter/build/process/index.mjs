@@ -7,8 +7,10 @@ import { ADAPTER, digest, readIfPresent } from "../install.mjs";
 import { installIntl, intlDigest } from "../intl/pack.mjs";
 import { COMPONENT_FILES } from "../nest.mjs";
 import { INSTALLED } from "../packages/state.mjs";
+import { dependenciesOf } from "../packages/workspace.mjs";
 import { say, warn } from "../report.mjs";
 import { packageSettings } from "../settings.mjs";
+import { BundledServer } from "./bundled.mjs";
 import { Graph } from "./graph.mjs";
 import { plan } from "./plan.mjs";
 import { NO_READS, snapshot } from "./snapshot.mjs";
@@ -16,6 +18,7 @@ import { mentioned, startVariables } from "./variables.mjs";
 
 const SHARED_STAMP = ".euston/typescript-shared";
 const READS = ".euston/typescript-variables";
+const LIBRARIES = ".euston/typescript-libraries";
 const NAMED_MAX = 5;
 
 /** The variables that mattered to the last snapshot. @param {string[]} variables */
@@ -36,11 +39,15 @@ function update(path, bytes) {
   if (!existsSync(path) || !readFileSync(path).equals(bytes)) writeFileSync(path, bytes);
 }
 
-/** Writes an archive that process/catalogue.ts reads. @param {string} directory @param {Graph} graph @param {string[]} paths @param {object} [more] */
-function writeArchive(directory, graph, paths, more) {
-  const parts = paths.map((path) => graph.read(path));
+/**
+ * Writes an archive that process/catalogue.ts reads.
+ * @param {string} directory @param {Graph} graph @param {string[]} paths @param {Set<string>} copied The files that the image also has as they are. @param {object} [more]
+ */
+function writeArchive(directory, graph, paths, copied, more) {
+  const patches = paths.map((path) => (copied.has(path) ? graph.unit(path).patch : undefined));
+  const parts = paths.map((path, index) => (patches[index] ? Buffer.from(JSON.stringify(patches[index])) : graph.read(path)));
   let end = 0;
-  const modules = Object.fromEntries(paths.map((path, index) => [path, { ...graph.describe(path), start: end, end: (end += parts[index].length) }]));
+  const modules = Object.fromEntries(paths.map((path, index) => [path, { ...graph.describe(path), start: end, end: (end += parts[index].length), isInFile: patches[index] && true }]));
   mkdirSync(join(OUTPUT, directory), { recursive: true });
   update(join(OUTPUT, directory, "code"), Buffer.concat(parts));
   update(join(OUTPUT, directory, "index.json"), Buffer.from(JSON.stringify({ modules, ...more })));
@@ -82,14 +89,15 @@ export async function buildProcess(given, layout, listing, toolchain, load, vari
   const contents = (/** @type {RegExp} */ pattern) => files.filter((path) => pattern.test(path)).map(readIfPresent);
   const tools = digest(toolchain, adapterDigest("build"));
   const installed = readIfPresent(INSTALLED);
-  const graph = new Graph(load, digest(tools, installed, ...contents(/(^|\/)(package|[jt]sconfig[^/]*)\.json$/)), listing);
+  const server = packageSettings().followsProject ? BundledServer.of(entry, (name) => layout.packages.some((one) => Object.hasOwn(dependenciesOf(one), name))) : undefined;
+  const graph = new Graph(load, digest(tools, installed, server ? entry : "", ...contents(/(^|\/)(package|[jt]sconfig[^/]*)\.json$/)), listing, server);
   let planned;
   try {
     planned = await plan(graph, entry, layout, JSON.parse(process.env.EUSTON_COMMANDS || "[]"));
   } finally {
     await graph.close(planned !== undefined);
   }
-  const { project, snapshot: libraries, shared, preload, readers, interfaces, needsSockets, names } = planned;
+  const { project, snapshot: candidates, preload, readers, interfaces, needsSockets, names } = planned;
   const fingerprint = (/** @type {string[]} */ paths) => JSON.stringify(paths.map((path) => [path, graph.unit(path).digest, graph.describe(path)]));
 
   mkdirSync(OUTPUT, { recursive: true });
@@ -107,29 +115,34 @@ export async function buildProcess(given, layout, listing, toolchain, load, vari
     hasServer: process.env.EUSTON_WORKER !== "1",
   };
   const runtime = [adapterDigest("euston", "node", "process", "runtime"), ...["host.wit", ...COMPONENT_FILES].map((name) => readFileSync(join(ADAPTER, name)))];
-  const inputs = () => digest(tools, ...runtime, JSON.stringify({ ...settings, variables: readByPackages(settings.variables) }), fingerprint(libraries), ...contents(/^wit\/.*\.wit$/));
+  const inputs = () => digest(tools, ...runtime, JSON.stringify({ ...settings, variables: readByPackages(settings.variables) }), fingerprint(candidates.toSorted()), ...contents(/^wit\/.*\.wit$/));
   await unlessCurrent("app.wasm", STAMP, inputs, async () => {
     say(`compiling the packages of ${given}`);
     const work = resolve(mkdtempSync(".euston/typescript-work-"));
     try {
-      const reads = await snapshot(work, toolchain, await load("esbuild"), graph, libraries, settings);
+      const { reads, libraries } = await snapshot(work, toolchain, await load("esbuild"), graph, candidates, planned.imported, settings);
+      writeFileSync(LIBRARIES, JSON.stringify(libraries));
       writeFileSync(READS, JSON.stringify(reads));
       renameSync(join(work, "app.wasm"), join(OUTPUT, "app.wasm"));
     } finally {
       rmSync(work, { recursive: true });
     }
   });
+  const libraries = new Set(JSON.parse(readFileSync(LIBRARIES, "utf8")));
+  const shared = [...planned.shared, ...candidates.filter((path) => !libraries.has(path))].sort();
   const sharedInputs = digest(tools, installed, readers.join(), readersDigest(readers, listing), fingerprint(shared), hasIntl ? intlDigest() : "");
   await unlessCurrent("shared/compiled-packages", SHARED_STAMP, () => sharedInputs, async () => {
     rmSync(join(OUTPUT, "shared"), { recursive: true, force: true });
-    copyPackages(readers, listing);
+    const copied = copyPackages(readers, listing);
     if (hasIntl) cpSync(installIntl(await load("esbuild")), join(OUTPUT, "shared/intl"), { recursive: true, preserveTimestamps: true });
-    writeArchive("shared/compiled-packages", graph, shared);
+    writeArchive("shared/compiled-packages", graph, shared, copied);
   });
   rmSync(join(OUTPUT, "files/app"), { recursive: true, force: true });
   const left = new Set([...optional].filter((path) => !graph.units.has(path)));
   if (left.size > 0) say(`.dockerignore excludes ${[...left].slice(0, NAMED_MAX).join(", ")}${left.size > NAMED_MAX ? ` and ${left.size - NAMED_MAX} more` : ""}`);
-  copyProject(files.filter((path) => !left.has(path)), directories);
-  writeArchive("files/compiled", graph, project, { ...names, entryDefaults: defaults });
+  const copied = files.filter((path) => !left.has(path));
+  copyProject(copied, directories);
+  // In a released project, a file that the container mounts over a script has no effect.
+  writeArchive("files/compiled", graph, project, new Set(packageSettings().followsProject ? copied : []), { ...names, entryDefaults: defaults });
   return planned.certain;
 }

@@ -128,15 +128,15 @@ function scriptsOf(one) {
 export async function plan(graph, entry, layout, commands) {
   const { words, running } = commandWords(layout, commands);
   const merged = (/** @type {string[]} */ ...lists) => Object.assign({}, ...running.flatMap(({ manifest }) => lists.map((list) => manifest[list])));
-  const installed = Object.keys(merged("dependencies", "optionalDependencies")).filter((name) => !BUILD_TOOLS.test(name));
+  const installed = Object.keys(merged("dependencies", "optionalDependencies")).filter((name) => !BUILD_TOOLS.test(name) && name !== graph.server?.framework);
   const devDependencies = merged("devDependencies");
   const importerOf = (/** @type {string} */ name) => join(running.findLast((one) => Object.hasOwn(dependenciesOf(one), name))?.directory ?? ".", "package.json");
   // The runtime treats these as `node`.
   for (const runner of ["tsx", "ts-node"]) words.delete(runner);
 
-  const allBins = [...installed, ...Object.keys(devDependencies)].flatMap((name) => binsOf(name, importerOf(name)).filter(([command, file]) => words.has(command) || (installed.includes(name) && isSmall(file))));
+  const allBins = [...installed, ...Object.keys(devDependencies), ...(graph.server ? [graph.server.framework] : [])].flatMap((name) => binsOf(name, importerOf(name)).filter(([command, file]) => words.has(command) || (installed.includes(name) && isSmall(file))));
   const bins = Object.fromEntries(allBins.filter(([, file]) => !graph.listing.whyRefused(file)));
-  const ownScripts = graph.listing.files.filter((path) => isScript(path) && !BUILD_SETTINGS.test(path));
+  const ownScripts = graph.listing.files.filter((path) => isScript(path) && !BUILD_SETTINGS.test(path) && !graph.server?.isForBrowsers(path));
   const named = [...words].flatMap((word) => (Object.hasOwn(bins, word) ? bins[word] : running.map(({ directory }) => join(directory, word)))).filter((path) => ownScripts.includes(path) || Object.values(bins).includes(path));
   // For `node -e`, `node -r` and imports by a computed name.
   const specifiers = [...installed, ...installed.map((name) => `${name}/package.json`), ...[...words, "dotenv/config"].filter((word) => installed.includes(packageName(word)))];
@@ -149,14 +149,14 @@ export async function plan(graph, entry, layout, commands) {
   const certain = await graph.reach([entry, ...named]);
   check(graph, certain);
   /** As after `npm install --omit=dev`. @param {{ specifier: string, target: string }} edge @param {string} importer */
-  const isAvailable = ({ specifier, target }, importer) => isSmall(target) && !BUILD_TOOLS.test(specifier) && !(isOwn(importer) && packageName(specifier) in devDependencies && !installed.includes(packageName(specifier)));
+  const isAvailable = ({ specifier, target }, importer) => isSmall(target) && !graph.server?.isTool(target) && !BUILD_TOOLS.test(specifier) && !(isOwn(importer) && packageName(specifier) in devDependencies && !installed.includes(packageName(specifier)));
   const used = new Set([...certain, ...served, ...(await graph.reach(ownScripts.filter((path) => isSmall(path) && !graph.listing.optional.has(path)), isAvailable))]);
   for (const path of used) {
     if (!graph.unit(path).computed) continue;
     const found = await computedImports(graph, path);
     const available = found.names.filter(([specifier, target]) => isFile(target) && isAvailable({ specifier, target }, entry));
     for (const [specifier, target] of available) packages[specifier] ??= target;
-    for (const added of await graph.reach([...found.files.filter(isSmall), ...available.map(([, target]) => target)].filter((one) => !used.has(one)), isAvailable)) used.add(added);
+    for (const added of await graph.reach([...found.files.filter((one) => isSmall(one) && !graph.server?.isTool(one)), ...available.map(([, target]) => target)].filter((one) => !used.has(one)), isAvailable)) used.add(added);
   }
   listMissing(graph, [...used]);
   await graph.reach(Object.values(packages).filter(isFile).filter(isSmall), isAvailable);
@@ -170,11 +170,14 @@ export async function plan(graph, entry, layout, commands) {
   return {
     certain: [...new Set([...certain, ...served])],
     project: all.filter(isOwn),
-    snapshot: all.filter((path) => !isOwn(path) && isServed.has(path)),
+    /** The modules that the snapshot may have, nearest to the entry first. */
+    snapshot: served.filter((path) => !isOwn(path)),
+    /** Those of them that the project names. */
+    imported: [entry, ...served.filter(isOwn).flatMap((path) => graph.unit(path).imports.map(({ target }) => target))],
     shared: all.filter((path) => !isOwn(path) && !isServed.has(path)),
     preload: isOwn(entry) ? startupImports(graph, entry) : [],
     /** The directories of packages that may read their own files. */
-    readers: [...new Set([...all.flatMap((path) => (graph.unit(path).readsFiles && packageRoot(path)) || []), ...[...used].flatMap((path) => locatedPackages(graph, path))])],
+    readers: [...new Set([...all.flatMap((path) => (graph.unit(path).readsFiles && packageRoot(path)) || []), ...[...used].flatMap((path) => locatedPackages(graph, path))])].filter((root) => !graph.server?.isTool(`${root}/`) || certain.some((path) => path.startsWith(`${root}/`))),
     interfaces: [...new Set(all.flatMap((path) => graph.unit(path).imports.map(({ target }) => target)).filter((target) => INTERFACE.test(target)))].sort(),
     needsSockets,
     needsIntl,

@@ -8,8 +8,7 @@ import { ABORT_CONTROLLER, builtinSource, modePlugin, PROCESS_PACKAGES } from ".
 import { BuildError, say, warn } from "../report.mjs";
 import { INTERFACE, RESOLUTION } from "../sources.mjs";
 import { componentize, writeWit } from "../world.mjs";
-import { lineCount } from "./compile.mjs";
-import { isFile } from "./graph.mjs";
+import { chooseLibraries, libraryFiles } from "./libraries.mjs";
 import { PASSWORD_MODULES } from "./passwords.mjs";
 
 /** @typedef {{ entry: string, directory: string, variables: string[], preload: string[], interfaces: string[], hasSockets: boolean, hasServer: boolean, hasIntl: boolean }} Settings */
@@ -89,42 +88,29 @@ async function bundleRuntime(esbuild, toolchain, settings) {
   return { code: outputFiles[0].text, interfaces: metafile.outputs["app.js"].imports.map(({ path }) => path).filter((path) => INTERFACE.test(path)) };
 }
 
-/** A module with a `Library` of process/positions.ts for each file. @param {import("./graph.mjs").Graph} graph @param {string[]} paths */
-function librarySource(graph, paths) {
-  let line = 2;
-  const entries = paths.map((id) => {
-    const [{ isStrict, isDeep, imports }, text] = [graph.unit(id), graph.read(id).toString()];
-    const [lines, code] = [text.slice(0, text.indexOf("\n")), text.slice(text.indexOf("\n") + 1)];
-    const eager = imports.filter(({ target, isEager }) => isEager && isFile(target)).map(({ target }) => target);
-    // The engine compiles a module completely, but only as strict code.
-    const entry = `{...${JSON.stringify({ id, line, lines, eager, ...graph.describe(id) })},code:${isStrict && !isDeep ? code : JSON.stringify(code)}},`;
-    line += lineCount(entry);
-    return entry;
-  });
-  return `export default [\n${entries.join("\n")}\n];\n`;
-}
-
 /**
- * Writes app.wasm into the directory. A first run of the engine finds the modules that cannot be evaluated before a container starts.
- * @param {string} directory @param {string} toolchain @param {typeof import("esbuild")} esbuild @param {import("./graph.mjs").Graph} graph @param {string[]} paths @param {Settings} settings
+ * Writes app.wasm into the directory, and returns the modules that it has. A first run of the engine finds the modules that the start needs, and those that cannot be evaluated before a container starts.
+ * @param {string} directory @param {string} toolchain @param {typeof import("esbuild")} esbuild @param {import("./graph.mjs").Graph} graph
+ * @param {string[]} paths The modules that it may have. @param {string[]} roots Those that the project imports. @param {Settings} settings @returns {Promise<{ reads: Reads, libraries: string[] }>}
  */
-export async function snapshot(directory, toolchain, esbuild, graph, paths, settings) {
+export async function snapshot(directory, toolchain, esbuild, graph, paths, roots, settings) {
   const runtime = await bundleRuntime(esbuild, toolchain, settings);
   writeWit(join(directory, "wit"), toolchain, [...new Set([...runtime.interfaces, ...SOCKETS, ...SERVER])].sort(), "process");
-  // In a file of their own, packages do not see the runtime's variables.
-  writeFileSync(join(directory, "libraries.js"), librarySource(graph, paths));
-  /** @param {string[]} [deferred] */
-  const run = (deferred) => {
+  /** @param {string[]} libraries @param {string[]} [deferred] */
+  const run = (libraries, deferred) => {
+    // In files of their own, packages do not see the runtime's variables.
+    for (const [name, text] of libraryFiles(graph, libraries, deferred !== undefined)) writeFileSync(join(directory, name), text);
     const footer = `import eustonLibraries from "./libraries.js"; function eustonSettings() { return ${JSON.stringify({ ...settings, deferred })}; }\n`;
     return componentize(directory, toolchain, runtime.code + footer, "process", omittedInterfaces(settings));
   };
 
-  /** @type {{ deferred: string[], reasons: string[], reads: Reads } | undefined} */
-  const report = settings.preload.length > 0 ? run().report : { deferred: [], reasons: [], reads: NO_READS };
+  /** @type {{ deferred: string[], reasons: string[], needed: string[], reads: Reads } | undefined} */
+  const report = settings.preload.length > 0 ? run(paths).report : { deferred: [], reasons: [], needed: [], reads: NO_READS };
   if (report?.reasons.length) say(`some modules are evaluated when a container starts, and not during the build: ${report.reasons.slice(0, 5).join(", ")}`);
-  if (report && !run(report.deferred).problem) return report.reads;
-  const { problem } = run(paths);
+  const libraries = chooseLibraries(graph, paths, [...roots, ...(report?.needed ?? [])]);
+  if (report && !run(libraries, report.deferred).problem) return { reads: report.reads, libraries };
+  const { problem } = run(libraries, libraries);
   if (problem) throw new BuildError(`cannot make the component: ${problem}`);
   warn("the packages could not be evaluated during the build, so containers start more slowly");
-  return NO_READS;
+  return { reads: NO_READS, libraries };
 }

@@ -25,6 +25,11 @@ function literalText(node) {
   return typeof node?.value === "string" ? node.value : undefined;
 }
 
+/** @param {Node} node */
+function isImportFunction({ callee, arguments: args }) {
+  return callee?.name === "Function" && args.length === 2 && literalText(args[1])?.replace(/[\s;]/g, "") === `returnimport(${literalText(args[0])})`;
+}
+
 /** The range in which a declaration's name is visible, in strict code. @param {Node} node @param {Node[]} ancestors */
 function scopeOf(node, ancestors) {
   if (node.type.endsWith("Expression")) return node;
@@ -64,6 +69,8 @@ export function analyse(program) {
     patterns: [],
     /** The calls of `RegExp` that may get one. @type {Node[]} */
     patternCalls: [],
+    /** `new Function("name", "return import(name)")`, which hides the import from a compiler. @type {Node[]} */
+    importFunctions: [],
     hasComputedImport: false,
     hasDecorator: false,
     depth: 0,
@@ -95,6 +102,7 @@ export function analyse(program) {
       found.imports.push({ specifier, kind, start, isEager: isEager && kind !== "dynamic-import" && !node.callee?.property, isInTry: ancestors.some((one) => one.type === "TryStatement") });
     }
     if (specifier === undefined && (isRequire || type === "ImportExpression")) found.hasComputedImport = true;
+    if (isImportFunction(node)) found.hasComputedImport = found.importFunctions.push(node) > 0;
     if (specifier !== undefined && isRequire && node.callee.property) found.located.push(specifier);
     const text = type === "TemplateElement" ? node.value.cooked : node.value;
     if (typeof text === "string" && PATH.test(text) && found.imports.at(-1)?.start !== parent.start) found.paths.add(text);

@@ -27,7 +27,7 @@ function describe(syscall: "stat" | "lstat"): (path: Path, options?: Options) =>
 
 const [stat, lstat] = [describe("stat"), describe("lstat")];
 
-function encoded(name: string, given?: Given): string | Buffer {
+export function encoded(name: string, given?: Given): string | Buffer {
   const { encoding } = optionsOf(given);
   return !encoding ? name : String(encoding) === "buffer" ? Buffer.from(name) : Buffer.from(name).toString(encoding);
 }
@@ -43,7 +43,7 @@ function nextEntry(stream: DirectoryEntryStream): DirectoryEntry | undefined {
   }
 }
 
-function entriesOf(path: Path): Dirent[] {
+export function entriesOf(path: Path): Dirent[] {
   return at(path, "scandir", (mount, relative) => {
     const directory = mount.openAt(FOLLOW, relative, { directory: true }, { read: true });
     const [stream, entries] = [directory.readDirectory(), [] as Dirent[]];
