@@ -1,4 +1,4 @@
-// Compares cryptography, password hashes and Intl in a deployed copy of compiled/ with Node.js.
+// Compares cryptography, password hashes, Intl and WebAssembly in a deployed copy of compiled/ with Node.js.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ const KNOWN = [/^plural es-MX .*ordinal/];
 Object.assign(NATIVE_ENV, { TZ: "Europe/Berlin", LC_ALL: "C" });
 const native = await startNative();
 
-for (const suite of ["cryptography", "passwords", "numbers", "dates", "text", "localTime"]) {
+for (const suite of ["cryptography", "passwords", "numbers", "dates", "text", "localTime", "wasm"]) {
   test(suite, async () => {
     const [actual, expected] = await Promise.all([pod, native].map((url) => json(`${url}/${suite}`)));
     const outcome = (result) => JSON.stringify(result?.error ?? result);
@@ -25,6 +25,15 @@ for (const suite of ["cryptography", "passwords", "numbers", "dates", "text", "l
 test("missing data is an error that names it", async () => {
   const results = await json(`${pod}/withoutData`);
   for (const name of ["buddhist", "japanese", "dictionary"]) assert.match(results[name].message, new RegExp(name));
+});
+
+test("a missing feature of WebAssembly is an error that names it", async () => {
+  const { simd } = await json(`${pod}/withoutSimd`);
+  assert.match(`${simd.error}: ${simd.message}`, /^CompileError: .*SIMD/);
+});
+
+test("a minified bcryptjs runs the compiled code, which reports no progress in between", async () => {
+  assert.deepEqual(await json(`${pod}/progress`), { minified: [0, 1] });
 });
 
 test("each container generates other keys", async () => {

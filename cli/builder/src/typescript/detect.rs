@@ -50,7 +50,7 @@ const PACKAGES: &[Limit] = &[
     (&["better-sqlite3"], SQLITE_FILES),
     (
         &["@prisma/client"],
-        "it needs native code or WebAssembly, also with a driver adapter",
+        "its native engine cannot run; use Prisma 7 with a driver adapter",
     ),
     (
         &["ws", "socket.io", "express-ws", "@hono/node-ws"],

@@ -4,12 +4,30 @@ import argon2 from "argon2";
 import bcrypt from "bcrypt";
 import bcryptjs from "bcryptjs";
 import bcryptjs2 from "bcryptjs-2";
+import minified from "bcryptjs-2/dist/bcrypt.min.js";
 
 const PASSWORDS = ["", "pässword", "a\0b", ...[71, 72, 73, 255, 260].map((length) => "0123456".repeat(40).slice(0, length))];
 const SALT = "abcdefghijklmnopqrstuu";
 const [salt, secret] = [Buffer.alloc(16, 7), Buffer.from("pepper")];
 
+/** It has the parameters and messages of bcryptjs's key schedule, and another result. */
+function _crypt(b, salt, rounds, callback, progressCallback) {
+  const problem = rounds < 4 ? "Illegal number of rounds (4-31): " : salt.length !== 16 && "Illegal salt length: ";
+  if (problem) return setImmediate(callback.bind(this, new Error(problem), progressCallback));
+  return [...b, ...salt].slice(0, 24);
+}
+
+export function* progress() {
+  yield ["minified", () => new Promise((done) => {
+    const shares = [];
+    minified.hash("a", `$2a$08$${SALT}`, () => done(shares), (share) => shares.push(share));
+  })];
+}
+
 export function* passwords() {
+  yield ["minified bcryptjs", () => PASSWORDS.map((password) => minified.hashSync(password, `$2a$04$${SALT}`))];
+  yield ["minified bcryptjs with an invalid cost", () => minified.hash("a", `$2a$03$${SALT}`)];
+  yield ["code that resembles bcryptjs", () => _crypt([1, 2], [...salt], 4)];
   for (const [name, library] of Object.entries({ bcrypt, bcryptjs, bcryptjs2, rsBcrypt })) {
     const option = (value) => (library === rsBcrypt ? { [typeof value === "string" ? "salt" : "cost"]: value } : value);
     for (const version of ["2a", "2b"]) yield [`${name} ${version}`, () => PASSWORDS.map((password) => library.hashSync(password, option(`$${version}$04$${SALT}`)))];

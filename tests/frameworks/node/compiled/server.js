@@ -4,8 +4,9 @@ import { createServer } from "node:http";
 import * as crypto from "./crypto.js";
 import * as intl from "./intl.js";
 import * as passwords from "./passwords.js";
+import * as wasm from "./wasm.js";
 
-const suites = { ...crypto, ...intl, ...passwords };
+const suites = { ...crypto, ...intl, ...passwords, ...wasm };
 
 const server = createServer(async ({ url }, response) => {
   const results = {};

@@ -66,14 +66,12 @@ export const PROCESS_PACKAGES = {
   ...Object.fromEntries(["ts-node/register", "ts-node/register/transpile-only", "tsx/cjs", "tsconfig-paths/register", "source-map-support/register"].map((name) => [name, "{}"])),
 };
 
-const DATABASE = 'use the replicated database: import { db } from "euston"';
 const NEEDS_SOCKETS = /^(pg|postgres|mysql2?|mariadb|mssql|mongodb|mongoose|redis|ioredis|amqplib|kafkajs)$/;
 export const NEEDS_WEBSOCKETS = /^(ws|socket\.io|@hono\/node-ws)$/;
 /** Completes a sentence about the package. @type {[RegExp, string][]} */
 const UNSUPPORTED = [
   [/^(better-sqlite3|fs-ext|node:sqlite)$/, 'needs mode = "process" under [sandbox] in euston.toml'],
   [/^(sqlite3|bun:sqlite)$/, "is native code; use better-sqlite3 or node:sqlite"],
-  [/^@prisma\/client$/, `needs a native or WebAssembly engine; ${DATABASE}`],
   [NEEDS_WEBSOCKETS, "needs WebSockets, which a sandbox cannot accept; use server-sent events"],
   [/^(bun|cloudflare)(:|$)/, "belongs to another runtime"],
 ];
@@ -124,6 +122,7 @@ export function whyUnsupported(specifier, file, mode, mayFallBack = false) {
   if (/\.(node|wasm)$/.test(file)) return `${relative(".", file)} is compiled code, which the JavaScript engine cannot load`;
   const name = packageName(specifier);
   if (mode === "handler" && NEEDS_SOCKETS.test(name)) return `${name} needs TCP sockets, which a handler lacks; set mode = "process" under [sandbox] in euston.toml`;
+  if (mode === "handler" && name === "@prisma/client") return `${name} needs WebAssembly, which a handler lacks; set mode = "process" under [sandbox] in euston.toml`;
   if (NATIVE_PASSWORDS.test(name)) return mode === "handler" ? `${name} is native code; it works with mode = "process" under [sandbox] in euston.toml` : undefined;
   const known = UNSUPPORTED.find(([pattern]) => pattern.test(name));
   if (known) return `${name} ${known[1]}`;

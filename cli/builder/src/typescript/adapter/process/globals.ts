@@ -17,6 +17,7 @@ import { settings } from "./settings.ts";
 import { readAllInput } from "./stdio.ts";
 import { type Callback, guarded, requireFunction } from "./tasks.ts";
 import { URL } from "./url.ts";
+import { WebAssembly } from "./wasm.ts";
 
 const resolved = Promise.resolve();
 
@@ -42,6 +43,7 @@ defineGlobals({
   URLSearchParams,
   MessageChannel,
   MessagePort,
+  WebAssembly,
   ...Object.fromEntries(Object.entries(hooks).filter(([name]) => /^performance/i.test(name))),
   console: globalConsole,
   queueMicrotask: (callback: Callback): void => (requireFunction(callback), void resolved.then(() => guarded(callback))),

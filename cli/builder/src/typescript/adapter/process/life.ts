@@ -9,7 +9,6 @@ import { Watch } from "./loop.ts";
 import { isatty } from "./stdio.ts";
 import { uncaught } from "./tasks.ts";
 import { Immediate } from "./timers.ts";
-import { WasmError } from "./wasm.ts";
 
 const SIGNALS: Record<string, number | undefined> = { SIGHUP: 1, SIGINT: 2, SIGQUIT: 3, SIGKILL: 9, SIGUSR1: 10, SIGUSR2: 12, SIGTERM: 15 };
 /** Node.js's code for an exception in a listener of `uncaughtException`. */
@@ -86,8 +85,7 @@ export function handleErrors(): void {
   uncaught.exception = (error) => onUncaught(error, "uncaughtException");
   uncaught.rejection = (error, promise) => {
     try {
-      if (error instanceof WasmError && !currentContext().request) console.warn(`warning: ${error.stack}`);
-      else if (!emit("unhandledRejection", error, promise)) onUncaught(error, "unhandledRejection");
+      if (!emit("unhandledRejection", error, promise)) onUncaught(error, "unhandledRejection");
     } catch (second) {
       uncaught.exception(second);
     }

@@ -8,7 +8,6 @@ import { describe, factoryOf, findByPath, findInPackages, names, pathOf } from "
 import { copyExport, createNamespace, defineGetter, defineValue, fillNamespace, type Namespace } from "./namespace.ts";
 import { expandPattern } from "./patterns.ts";
 import { type Description, NO_IMPORTS, type Target } from "./positions.ts";
-import { absentWasm } from "./wasm.ts";
 
 type Evaluation = Promise<void> | undefined;
 
@@ -219,10 +218,6 @@ export class Module {
     const module = instantiate(this.#resolve(String(specifier), "imported"), this);
     await module.evaluate();
     return module.namespace(!this.description.isDeclaredModule);
-  }
-
-  wasm(own: unknown): unknown {
-    return own || absentWasm;
   }
 
   /** The arguments for `RegExp`. */

@@ -10,6 +10,8 @@ import { isIP } from "../process/network/addresses.ts";
 import { readResponse } from "../process/network/http1.ts";
 import { searchParamsOf } from "../process/search-params.ts";
 import { parseStatements } from "../process/sqlite/text.ts";
+import { CompileError } from "../process/wasm/errors.ts";
+import { Program } from "../process/wasm/program.ts";
 import { readDataUrl } from "../runtime/data-url.ts";
 import { parseDate } from "../runtime/date-text.ts";
 
@@ -62,11 +64,29 @@ function checkDate(text: string): void {
   if (!/\d{10}|^-0{6}/.test(text)) assert.equal(parseDate(text), Date.parse(text), text);
 }
 
+/** An import, a memory, a table, a global, and a function with blocks, branches and a load. Its bytes are ASCII, as the seeds must be. */
+const MODULE = Buffer.from("AGFzbQEAAAABBgFgAX8BfwIHAQFhAWIAAAMCAQAEBAFwAAEFAwEAAQYGAX8BQQULBwUBAWMAAQkHAQBBAAsBAQooASYBAX4CfwNAIAAjAA0BGkEBDgEAAAtBACgCBEECEABqC0EAEQAACwsHAQBBAQsBYQ==", "base64");
+
+function checkModule(bytes: Buffer): void {
+  let program;
+  try {
+    program = new Program(bytes);
+  } catch (error) {
+    if (!(error instanceof CompileError)) throw error;
+    return assert.ok("code" in error || !WebAssembly.validate(new Uint8Array(bytes)), error.message);
+  }
+  // Node.js 20 has stricter rules.
+  assert.ok(WebAssembly.validate(new Uint8Array(bytes)) || process.version.startsWith("v20."));
+  const { bodies, function: types } = program.definition;
+  for (let index = types.length - bodies.length; index < types.length; index++) program.factory(index);
+}
+
 /** A seed and a check. */
 export const TARGETS: [string, (text: string, bytes: Buffer) => unknown][] = [
   ["HTTP/1.1 200 OK\r\na: b\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n", async (_, bytes) => assert.deepEqual(await receive(bytes, 3), await receive(bytes, bytes.length))],
   ["::ffff:1.2.3.4%e", (text) => assert.equal(isIP(text), net.isIP(text))],
   ["a=b+c&%C3%AB=%2", (text) => assert.deepEqual([...searchParamsOf(new URL(`http://a?${text}`))], [...new URL(`http://a?${text}`).searchParams])],
+  [MODULE.toString(), (_, bytes) => checkModule(bytes)],
   ["A='b c' node --no-warnings -r d --env-file=e a.js", checkCommand],
   ["packages:\n  - apps/{a,b}* # c\n  - '!**/d'\ne: [f]", checkWorkspace],
   ["SELECT ';', ?2, :a /* ; */; CREATE TRIGGER t BEGIN [;]; END; -- ;", (text) => parseStatements(text).forEach((one) => assert.deepEqual(parseStatements(one.text), [one]))],

@@ -5,7 +5,7 @@ import { BuildError } from "../report.mjs";
 import { describe, expandProperties, isOwn, LOADERS } from "../sources.mjs";
 import { indirectImports } from "./computed.mjs";
 import { linkModule } from "./esm.mjs";
-import { BCRYPT_SHORTCUT } from "./passwords.mjs";
+import { bcryptEdits } from "./passwords.mjs";
 import { propertyClasses } from "./properties.mjs";
 import { analyse } from "./syntax.mjs";
 
@@ -122,10 +122,9 @@ export async function compile(path, source, isDeclaredModule, tools) {
   const linked = isModule ? linkModule(program, found) : undefined;
   const edits = linked?.edits ?? [];
   if (program.hashbang) edits.push([0, program.hashbang.end, ""]);
-  if (found.names.has("_ekskey")) for (const offset of found.bcryptLoops) edits.push([offset, offset, BCRYPT_SHORTCUT]);
+  edits.push(...bcryptEdits(found.bcryptCandidates, text, path));
   for (const { type, start, end, regex } of found.unsupported) {
     if (type === "ImportExpression") edits.push([start, start + "import".length, "$euston.import"]);
-    else if (type === "Identifier") edits.push([start, start, '$euston.wasm(typeof WebAssembly!="undefined"&&'], [end, end, ")"]);
     else edits.push([start, end, regex ? expandProperties(regex, tools.rewritePattern) : "$euston.meta"]);
   }
   for (const { arguments: [first, last] } of found.patternCalls) edits.push([first.start, first.start, "...$euston.pattern("], [last.end, last.end, ")"]);

@@ -5,6 +5,8 @@ import { readIfPresent } from "../install.mjs";
 
 /** What loads a package's addon. */
 const LOADER = /^(bindings|node-gyp-build|(@mapbox\/)?node-pre-gyp)$/;
+const BCRYPTJS_FILE = /(^|\/)node_modules\/bcryptjs\//;
+const BCRYPT_MESSAGES = ["Illegal number of rounds (4-31): ", "Illegal salt length: "];
 
 /** The CommonJS exports of the adapter's modules. @type {Record<string, string>} */
 export const PASSWORD_MODULES = {
@@ -28,10 +30,32 @@ export function passwordModule(specifier, importer) {
   return candidates.find((id) => Object.hasOwn(PASSWORD_MODULES, id));
 }
 
-/** Whether this is the key schedule of bcryptjs 2 or 3, which a framework may have bundled. @param {any} node */
-export function isBcryptLoop({ type, id, params }) {
-  return type === "FunctionDeclaration" && id?.name === "_crypt" && params.map((/** @type {any} */ { name }) => name).join() === "b,salt,rounds,callback,progressCallback";
+/**
+ * Whether this looks like `_crypt` of bcryptjs 2 or 3, which a framework may have bundled and minified. Its messages and its
+ * five parameters survive that. Ports of the package with the same messages have a flag in place of the callback.
+ * @param {any} node @param {string} text The file's.
+ */
+function isBcryptLoop({ params, async, generator, start, end }, text) {
+  if (async || generator || params.some((/** @type {any} */ { type }) => type !== "Identifier")) return false;
+  const source = text.slice(start, end);
+  const callback = params[3].name.replaceAll("$", "\\$");
+  return BCRYPT_MESSAGES.every((message) => source.includes(message)) && new RegExp(`(?<![\\w$.])${callback}\\.bind\\(`).test(source);
 }
 
-/** bcryptjs has no layer to replace, so this starts that function. The package still reports invalid arguments. */
-export const BCRYPT_SHORTCUT = `if(rounds>=4&&rounds<=31&&salt.length===16)return $euston.commonJs.require("adapter:bcryptjs/crypt")(...arguments);`;
+/**
+ * bcryptjs has no layer to replace, so these edits start its key schedule with a call of the compiled one. Outside that package,
+ * `replaces` first compares their results.
+ * @param {any[]} candidates The declarations of functions with five parameters. @param {string} text @param {string} path
+ * @returns {import("./esm.mjs").Edit[]}
+ */
+export function bcryptEdits(candidates, text, path) {
+  return candidates.filter((node) => isBcryptLoop(node, text)).flatMap(({ id, body, start, end }) => {
+    // Within the function, a minifier may have given its name to a variable.
+    const original = `$eustonCrypt${start}`;
+    const check = `$bcryptjs.replaces(arguments${BCRYPTJS_FILE.test(path) ? "" : `,${original}()`})`;
+    return [
+      [body.start + 1, body.start + 1, `const $bcryptjs=$euston.commonJs.require("adapter:bcryptjs/crypt");if(${check})return $bcryptjs.crypt(...arguments);`],
+      [end - 1, end - 1, `}function ${original}(){return ${id.name}`],
+    ];
+  });
+}

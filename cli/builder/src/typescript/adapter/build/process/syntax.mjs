@@ -2,7 +2,6 @@
 
 import { usesIntl } from "../intl/uses.mjs";
 import { hasUnicodeProperties } from "../sources.mjs";
-import { isBcryptLoop } from "./passwords.mjs";
 
 /** @typedef {any} Node A node of ESTree. */
 /** @typedef {"import-statement" | "require-call" | "dynamic-import"} ImportKind */
@@ -51,7 +50,7 @@ export function analyse(program) {
     imports: [],
     /** The uses of imported names. @type {{ node: Node, isCalled: boolean, isShorthand: boolean }[]} */
     references: [],
-    /** `import.meta`, `import()`, `WebAssembly`, and regular expressions that the engine cannot compile. @type {Node[]} */
+    /** `import.meta`, `import()`, and regular expressions that the engine cannot compile. @type {Node[]} */
     unsupported: [],
     /** Of variables and properties. A use of the module's path counts as `__filename`. @type {Set<string>} */
     names: new Set(),
@@ -74,8 +73,8 @@ export function analyse(program) {
     hasComputedImport: false,
     hasDecorator: false,
     depth: 0,
-    /** The offsets of their bodies. @type {number[]} */
-    bcryptLoops: [],
+    /** The functions that could be the key schedule of bcryptjs. @type {Node[]} */
+    bcryptCandidates: [],
     needsIntl: false,
     hasTopLevelAwait: false,
   };
@@ -110,8 +109,7 @@ export function analyse(program) {
     if (node.id?.name && (/^(Class|Function)/.test(type) || /Class|Function/.test(node.init?.type))) found.definitions.add(node.id.name);
     if (type === "Decorator") found.hasDecorator = true;
     if (type === "ImportExpression" || node.meta?.name === "import" || hasUnicodeProperties(node)) found.unsupported.push(node);
-    if (isBcryptLoop(node)) found.bcryptLoops.push(node.body.start + 1);
-    if (node.object?.name === "WebAssembly" && /^(compile|instantiate)$/.test(node.property.name) && (key === "callee" || key === "arguments")) found.unsupported.push(node.object);
+    if (type === "FunctionDeclaration" && node.id && node.params.length === 5) found.bcryptCandidates.push(node);
     if (type === "ExpressionStatement") found.statementStarts.add(start);
     if (isTopLevel && (type === "AwaitExpression" || node.await)) found.hasTopLevelAwait = true;
     if (/^(AssignmentE|UpdateE|ForIn|ForOf)/.test(type)) for (const name of patternNames(node.left ?? node.argument)) found.assigned.add(name);

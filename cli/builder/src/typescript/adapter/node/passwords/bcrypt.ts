@@ -6,10 +6,11 @@ import { randomBytes } from "../crypto/random.ts";
 import { task } from "./task.ts";
 
 type Setting = { version: string; cost: number; salt: Uint8Array };
+type Crypt = (key: number[], salt: number[], cost: number) => unknown;
 
 const LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 const [BCRYPT_DIGITS, BASE64_DIGITS] = [`./${LETTERS}`, `${LETTERS}+/`];
-const [SALT_BYTES, KEY_BYTES_MAX, DEFAULT_COST] = [16, 72, 12];
+const [SALT_BYTES, KEY_BYTES_MAX, COST_MIN, COST_MAX, DEFAULT_COST] = [16, 72, 4, 31, 12];
 const TERMINATOR = new Uint8Array(1);
 
 const translate = (digits: string, from: string, to: string): string => Array.from(digits, (digit) => to[from.indexOf(digit)] ?? "").join("");
@@ -31,15 +32,41 @@ function hash(key: Uint8Array, setting: Setting): string {
   return format(setting) + encode(derive(key, setting.salt, setting.cost).subarray(0, 23));
 }
 
-/** Has the arguments of `_crypt`. */
-export function bcryptjs(key: number[], salt: number[], cost: number, callback?: Callback, progress?: (share: number) => void): number[] | undefined {
-  return nowOrLater(callback, () => {
-    progress?.(0);
-    const result = derive(Uint8Array.from(key), Uint8Array.from(salt), cost);
-    progress?.(1);
-    return [...result];
-  });
+/** Whether each bundled function that looks like `_crypt` computes bcrypt. */
+const verdicts = new WeakMap<Crypt, boolean>();
+
+/** Runs the function once, at the lowest cost. The key is longer than bcrypt's limit, and has both signs of a byte. */
+function isBcrypt(original: Crypt): boolean {
+  if (!verdicts.has(original)) {
+    const [key, salt] = [KEY_BYTES_MAX + 8, SALT_BYTES].map((length) => Array.from({ length }, (_, index) => (index * 37 + length) & 255));
+    const expected = bcryptjs.crypt(key, salt, COST_MIN);
+    // The function asks again, and must then run its own code.
+    verdicts.set(original, false);
+    try {
+      const actual = original(key, salt, COST_MIN);
+      verdicts.set(original, Array.isArray(actual) && `${actual}` === `${expected}`);
+    } catch {
+      // It is other code.
+    }
+  }
+  return verdicts.get(original) === true;
 }
+
+/** For the key schedule `_crypt`. See build/process/passwords.mjs. */
+export const bcryptjs = {
+  /** The package's own code reports invalid arguments. */
+  replaces([, salt, cost]: Parameters<Crypt>, original?: Crypt): boolean {
+    return cost >= COST_MIN && cost <= COST_MAX && salt?.length === SALT_BYTES && (!original || isBcrypt(original));
+  },
+  crypt(key: number[], salt: number[], cost: number, callback?: Callback, progress?: (share: number) => void): number[] | undefined {
+    return nowOrLater(callback, () => {
+      progress?.(0);
+      const result = derive(Uint8Array.from(key), Uint8Array.from(salt), cost);
+      progress?.(1);
+      return [...result];
+    });
+  },
+};
 
 /** As in OpenBSD: before version 2b the key's length wraps at 256, and before 2a it has no terminator. */
 function hashAsOpenBsd(password: unknown, salt: string): string | undefined {
