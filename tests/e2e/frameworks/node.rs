@@ -79,6 +79,7 @@ fn a_pod_behaves_like_the_native_process() {
         "compare.mjs",
         "interleave.mjs",
         "network.mjs",
+        "http.mjs",
         "commands.mjs",
         "rollout.mjs",
     ];
@@ -178,6 +179,13 @@ mod nightly {
             ("REDIS", access(&redis)),
         ];
         drive(&project, &["ecosystem.mjs"], &env);
+    }
+
+    #[test]
+    fn stock_http_clients_and_websockets_behave_as_in_node() {
+        if let Some(project) = with_node_24("clients") {
+            drive(&project, &["clients.mjs"], &[]);
+        }
     }
 
     fn check_alone(name: &str) {

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::frameworks;
 use super::start::{self, Start};
 use crate::handler::{
-    Build, Handler, Limit, NO_WEBSOCKETS, USE_WORKERS, code_warnings, package_warnings, shell_word,
+    Build, Handler, Limit, USE_WORKERS, code_warnings, package_warnings, shell_word,
 };
 use crate::launch::Launch;
 use crate::tree::{self, Tree, depth, file_name, is_within, join, parent, setting};
@@ -52,13 +52,9 @@ const PACKAGES: &[Limit] = &[
         &["@prisma/client"],
         "its native engine cannot run; use Prisma 7 with a driver adapter",
     ),
-    (
-        &["ws", "socket.io", "express-ws", "@hono/node-ws"],
-        NO_WEBSOCKETS,
-    ),
 ];
 const CODE: &[Limit] = &[
-    (&["upgradeWebSocket", "WebSocketPair"], NO_WEBSOCKETS),
+    (&["WebSocketPair"], "this API is missing; use ws"),
     (
         &["child_process", "worker_threads", "cluster.fork("],
         USE_WORKERS,

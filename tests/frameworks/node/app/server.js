@@ -8,6 +8,7 @@ import { contexts } from "./routes/contexts.js";
 import { messages } from "./routes/messages.js";
 import { network } from "./routes/network.js";
 import { state } from "./routes/state.js";
+import { acceptWebSockets } from "./routes/websockets.js";
 
 const start = { time: Date.now(), uptime: process.uptime(), random: [Math.random(), crypto.randomUUID()], isVerbose: Boolean(debug("app").enabled) };
 const greeting = await sleep(10, process.env.GREETING);
@@ -20,8 +21,10 @@ app.get("/memory", (req, res) => res.json(process.memoryUsage.rss()));
 app.use(state, contexts, messages, network);
 
 const server = app.listen(process.env.NATIVE_PORT ?? 3456, () => console.log(`listening on ${server.address().port}`));
+acceptWebSockets(server);
 
 app.get("/on-stop/:port", (req, res) => {
+  process.on("SIGTERM", () => server.emit("stopping"));
   process.on("SIGTERM", (signal) => server.close(() => process.once("beforeExit", () => fetch(`http://${process.env.PEER_HOST}:${req.params.port}/${signal}`))));
   res.end();
 });

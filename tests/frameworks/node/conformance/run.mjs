@@ -2,7 +2,7 @@
 //
 //   node run.mjs NODE_SOURCE PROJECT [MODULE...]
 //
-// It needs `euston`, `kubectl` and `unshare`. PROJECT is a scratch directory, and gets the output of each failed test in .failures.json.
+// It needs `euston`, `kubectl`, `unshare` and `ip`. PROJECT is a scratch directory, and gets the output of each failed test in .failures.json.
 // A MODULE may be any start of a file's name after `test-`. The variable TEST_SECONDS replaces the time limit of 30 s.
 
 import { execFile, execFileSync } from "node:child_process";
@@ -11,8 +11,16 @@ import { join, resolve } from "node:path";
 import { inParallel } from "../harness.mjs";
 
 const MODULES = "assert async-local-storage buffer console crypto diagnostics-channel dns event fs http net os path perf process querystring readline stream string-decoder timers tls url util vm webcrypto zlib".split(" ");
-/** Node.js's internals and test runner, other processes and threads, and servers. */
-const OUT_OF_SCOPE = /^\/\/ Flags:|require\('(node:)?(internal\/|_|child_process|cluster|dgram|domain|inspector|test'|worker_threads)|createServer|\bServer\(|common\/(child_process|internet)|spawnPromisified/m;
+/** Node.js's internals and test runner, and other processes and threads. */
+const OUT_OF_SCOPE = /^\/\/ Flags:|require\('(node:)?(internal\/|_|child_process|cluster|dgram|domain|inspector|test'|worker_threads)|common\/(child_process|internet)|spawnPromisified/m;
+const SERVES = /createServer|\bServer\(/;
+const CONNECTS = /\b(connect|createConnection|get|request|lookup\w*|resolve\w*|reverse|ClientRequest|addRequest)\(/;
+/** What a pod lacks: Unix sockets, descriptors and handles, resets, and TLS servers. */
+const MISSING_IN_NETWORK = /\bPIPE\b|socketPath|\bfd\b|\._handle\b|resetAndDestroy|\b(https|tls)\.(createServer|Server)\b/;
+/** An address or a name that could be another host's. */
+const OTHER_HOST = /(?<![\d.])(?!127\.|0\.0\.0\.0)\d+(\.\d+){3}|(\bhost(name)?: ['`]|['`]https?:\/\/)[\w:@-]*[a-z]\.[a-z]/;
+/** A native test has only a loopback interface. */
+const ISOLATED = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
 const TEST_MILLISECONDS = 1000 * Number(process.env.TEST_SECONDS ?? 30);
 
 const [source, project] = process.argv.slice(2, 4).map((path) => resolve(path));
@@ -29,12 +37,18 @@ function copy(path) {
   if (existsSync(join(source, "test", path))) cpSync(join(source, "test", path), join(project, "test", path), { recursive: true });
 }
 
+/** @param {string} module @param {string} text */
+function isInScope(module, text) {
+  if (OUT_OF_SCOPE.test(text)) return false;
+  if (/^(http|net)/.test(module)) return !MISSING_IN_NETWORK.test(text) && !(CONNECTS.test(text) && OTHER_HOST.test(text));
+  // A test of the network could reach other hosts.
+  return !SERVES.test(text) && !(/^(dns|tls)/.test(module) && CONNECTS.test(text));
+}
+
 const tests = readdirSync(join(source, "test/parallel")).flatMap((name) => {
   const module = name.endsWith(".js") && !name.startsWith("test-http2") && modules.find((one) => name.startsWith(`test-${one}`));
   const text = module ? readFileSync(join(source, "test/parallel", name), "utf8") : "";
-  // A test of the network could reach other hosts.
-  const connects = /^(dns|http|net|tls)$/.test(module) && /\b(connect|createConnection|get|request|lookup\w*|resolve\w*|reverse|ClientRequest|addRequest)\(/.test(text);
-  return module ? [{ module, path: `test/parallel/${name}`, text, outcome: OUT_OF_SCOPE.test(text) || connects ? "skipped" : "" }] : [];
+  return module ? [{ module, path: `test/parallel/${name}`, text, outcome: isInScope(module, text) ? "" : "skipped" }] : [];
 });
 const chosen = tests.filter(({ outcome }) => !outcome);
 
@@ -55,7 +69,7 @@ const failures = {};
 await inParallel(chosen, 2, async (test) => {
   const failure = await failureOf(["kubectl", "exec", "deploy/node-tests", "--", "node", test.path]);
   // A test that also fails in Node.js needs more of its harness than this one has.
-  test.outcome = !failure ? "passed" : (await failureOf(["unshare", "--map-root-user", "--net", process.execPath, test.path])) ? "skipped" : "failed";
+  test.outcome = !failure ? "passed" : (await failureOf([...ISOLATED, process.execPath, test.path])) ? "skipped" : "failed";
   if (test.outcome === "failed") failures[test.path] = failure;
   if (failure?.endsWith("timeout")) console.error(`${test.path} exceeded the time limit`);
 });

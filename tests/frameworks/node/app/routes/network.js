@@ -8,6 +8,9 @@ import tls from "node:tls";
 import express from "express";
 import Redis from "ioredis";
 import pg from "pg";
+import { peer } from "./peer.js";
+import { REQUESTS } from "./requests.js";
+import { WEBSOCKETS } from "./websockets.js";
 
 const host = process.env.PEER_HOST;
 const text = async (stream) => Buffer.concat(await stream.toArray()).toString();
@@ -52,3 +55,8 @@ const CLIENTS = {
 
 export const network = express.Router();
 network.post("/client/:name", express.json(), async (req, res) => res.json(await CLIENTS[req.params.name](req.body).catch((error) => error.code ?? error.stack)));
+network.all("/peer/*path", peer);
+network.post("/request/:name", express.json(), async (req, res) => {
+  const request = async () => ({ result: await { ...REQUESTS, ...WEBSOCKETS }[req.params.name]({ host, ...req.body }) });
+  res.json(await request().catch((error) => ({ error: error.stack })));
+});

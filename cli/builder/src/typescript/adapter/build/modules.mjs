@@ -19,8 +19,8 @@ const BUILTINS = {
   console: "console",
   events: `require("events/events.js")`,
   "fs/promises": `require("node:fs").promises`,
-  http: `require("./node/http.ts").withProtocol("http:")`,
-  https: `require("./node/http.ts").withProtocol("https:")`,
+  http: `require("./node/http.ts").http`,
+  https: `require("./node/http.ts").https`,
   path: `Object.assign(require("path-browserify"), { toNamespacedPath: (path) => path })`,
   "path/posix": `require("node:path")`,
   "readline/promises": `require("node:readline").promises`,
@@ -28,6 +28,7 @@ const BUILTINS = {
   "stream/web": "globalThis",
   string_decoder: `{ ...require("#std/string-decoder.js") }`,
   timers: "{ setTimeout, setInterval, setImmediate, clearTimeout, clearInterval, clearImmediate }",
+  "util/types": `require("node:util").types`,
 };
 
 /** @type {Record<Mode, Record<string, string>>} */
@@ -50,7 +51,6 @@ const MODE_BUILTINS = {
     "stream/consumers": `{ ...require("#std/stream/consumers.js") }`,
     sys: `require("node:util")`,
     url: `{ ...require("unenv/node/url").default, URLSearchParams }`,
-    "util/types": `require("node:util").types`,
   },
 };
 
@@ -67,12 +67,11 @@ export const PROCESS_PACKAGES = {
 };
 
 const NEEDS_SOCKETS = /^(pg|postgres|mysql2?|mariadb|mssql|mongodb|mongoose|redis|ioredis|amqplib|kafkajs)$/;
-export const NEEDS_WEBSOCKETS = /^(ws|socket\.io|@hono\/node-ws)$/;
+const NEEDS_WEBSOCKETS = /^(ws|socket\.io|@hono\/node-ws)$/;
 /** Completes a sentence about the package. @type {[RegExp, string][]} */
 const UNSUPPORTED = [
   [/^(better-sqlite3|fs-ext|node:sqlite)$/, 'needs mode = "process" under [sandbox] in euston.toml'],
   [/^(sqlite3|bun:sqlite)$/, "is native code; use better-sqlite3 or node:sqlite"],
-  [NEEDS_WEBSOCKETS, "needs WebSockets, which a sandbox cannot accept; use server-sent events"],
   [/^(bun|cloudflare)(:|$)/, "belongs to another runtime"],
 ];
 /** In a process, the adapter replaces their native code. */
@@ -96,7 +95,7 @@ export function packageName(specifier) {
 
 /** Whether the adapter replaces this import. The package's other exports work on Node.js's messages. @param {string} specifier @param {string} importer */
 export function isPlainHonoServer(specifier, importer) {
-  return specifier === "@hono/node-server" && !/getRequestListener|RequestError|upgradeWebSocket/.test(readIfPresent(importer));
+  return specifier === "@hono/node-server" && !/getRequestListener|RequestError|upgradeWebSocket|\bwebsocket\s*[:,}]/.test(readIfPresent(importer));
 }
 
 /**
@@ -123,6 +122,7 @@ export function whyUnsupported(specifier, file, mode, mayFallBack = false) {
   const name = packageName(specifier);
   if (mode === "handler" && NEEDS_SOCKETS.test(name)) return `${name} needs TCP sockets, which a handler lacks; set mode = "process" under [sandbox] in euston.toml`;
   if (mode === "handler" && name === "@prisma/client") return `${name} needs WebAssembly, which a handler lacks; set mode = "process" under [sandbox] in euston.toml`;
+  if (mode === "handler" && NEEDS_WEBSOCKETS.test(name)) return `${name} needs WebSockets, which a handler lacks; set mode = "process" under [sandbox] in euston.toml`;
   if (NATIVE_PASSWORDS.test(name)) return mode === "handler" ? `${name} is native code; it works with mode = "process" under [sandbox] in euston.toml` : undefined;
   const known = UNSUPPORTED.find(([pattern]) => pattern.test(name));
   if (known) return `${name} ${known[1]}`;

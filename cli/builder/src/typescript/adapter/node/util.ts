@@ -1,7 +1,9 @@
 // `node:util`: unenv's, with Node.js's own formatting and the helpers that unenv leaves out.
 
 import util from "unenv/node/util";
+import types from "unenv/node/util/types";
 import { format, formatWithOptions, inspect, stripVTControlCharacters } from "../runtime/inspect.ts";
+import { isProxy } from "./is-proxy.ts";
 
 type Callable = (this: unknown, ...args: unknown[]) => unknown;
 
@@ -42,6 +44,7 @@ export default {
   // Packages use it if it exists.
   getCallSites: undefined,
   inherits,
+  types: { ...types, isProxy },
   _extend: Object.assign,
   debuglog: () => Object.assign(() => {}, { enabled: false }),
 };

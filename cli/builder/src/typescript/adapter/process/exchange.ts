@@ -205,6 +205,21 @@ export class Listener extends Handle implements Source {
   }
 }
 
+export function peerOf(address: string): { remoteAddress: string; remoteFamily: string } {
+  return { remoteAddress: address || "127.0.0.1", remoteFamily: address.includes(":") ? "IPv6" : "IPv4" };
+}
+
+function announce(): void {
+  if (!serving.hasListened) serving.port = host.listen();
+  serving.hasListened = true;
+}
+
+/** Whether a server that listens now gets requests from the node. Call this only directly before `listen`. */
+export function offersRequests(): boolean {
+  needHost("a server");
+  return settings.hasServer && !serving.listener && (announce(), serving.port !== undefined);
+}
+
 /** Makes `handler` serve the container's ports. */
 export function listen(handler: Handler, port?: number): Listener {
   needHost("a server");
@@ -213,8 +228,7 @@ export function listen(handler: Handler, port?: number): Listener {
     const message = `cannot listen on port ${port}: a process can have only one HTTP server, which gets the requests to all ports of its container`;
     throw Object.assign(new Error(message), { code: port === serving.listener.port ? "EADDRINUSE" : "ENOTSUP" });
   }
-  if (!serving.hasListened) serving.port = host.listen();
-  serving.hasListened = true;
+  announce();
   const listener = (serving.listener = new Listener(handler, port || (serving.port ?? 80))._update(true));
   sources.set(ACCEPT_TOKEN, listener);
   if (serving.port !== undefined) void new Immediate(() => listener.onReady());

@@ -18,6 +18,8 @@ import { readAllInput } from "./stdio.ts";
 import { type Callback, guarded, requireFunction } from "./tasks.ts";
 import { URL } from "./url.ts";
 import { WebAssembly } from "./wasm.ts";
+import { CloseEvent, MessageEvent } from "./websocket-events.ts";
+import { WebSocket } from "./websocket.ts";
 
 const resolved = Promise.resolve();
 
@@ -44,6 +46,9 @@ defineGlobals({
   MessageChannel,
   MessagePort,
   WebAssembly,
+  WebSocket,
+  CloseEvent,
+  MessageEvent,
   ...Object.fromEntries(Object.entries(hooks).filter(([name]) => /^performance/i.test(name))),
   console: globalConsole,
   queueMicrotask: (callback: Callback): void => (requireFunction(callback), void resolved.then(() => guarded(callback))),

@@ -65,7 +65,7 @@ export class URLSearchParams {
   #update(list: Pair[]): void {
     this.#list = list;
     if (!this.#url) return;
-    this.#url.search = this.toString();
+    this.#url.search = URLSearchParams.prototype.toString.call(this);
     this.#query = this.#url.search;
   }
 
@@ -97,7 +97,7 @@ export class URLSearchParams {
 
   set(name: unknown, value: unknown): void {
     const first = this.#pairs.find(matcher(name));
-    if (!first) return this.append(name, value);
+    if (!first) return this.#update([...this.#list, [text(name), text(value)]]);
     first[1] = text(value);
     this.#update(this.#list.filter((pair) => pair === first || pair[0] !== first[0]));
   }
@@ -107,23 +107,28 @@ export class URLSearchParams {
   }
 
   forEach(visit: (value: string, name: string, params: this) => void, receiver?: unknown): void {
-    for (const [name, value] of this) visit.call(receiver, value, name, this);
+    for (const [name, value] of this.#each()) visit.call(receiver, value, name, this);
   }
 
-  *entries(): Generator<Pair> {
+  entries(): Generator<Pair> {
+    return this.#each();
+  }
+
+  /** A subclass may build its iterator on the other methods. */
+  *#each(): Generator<Pair> {
     for (let index = 0; index < this.#pairs.length; index++) yield [...this.#list[index]];
   }
 
   *keys(): Generator<string> {
-    for (const pair of this) yield pair[0];
+    for (const pair of this.#each()) yield pair[0];
   }
 
   *values(): Generator<string> {
-    for (const pair of this) yield pair[1];
+    for (const pair of this.#each()) yield pair[1];
   }
 
   [Symbol.iterator](): Generator<Pair> {
-    return this.entries();
+    return this.#each();
   }
 
   toString(): string {

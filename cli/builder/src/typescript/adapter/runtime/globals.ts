@@ -62,6 +62,11 @@ Reflect.deleteProperty(globalThis, "location");
 
 performance.now = now;
 
+// Packages such as got recognise these by `Object.prototype.toString`.
+for (const { name, prototype } of [URL, URLSearchParams, Headers, FormData, Blob, File]) {
+  if (!Object.hasOwn(prototype, Symbol.toStringTag)) Object.defineProperty(prototype, Symbol.toStringTag, { value: name, configurable: true });
+}
+
 URL.canParse ??= (url: string | URL, base?: string | URL): boolean => {
   try {
     return Boolean(base === undefined ? new URL(url) : new URL(url, base));

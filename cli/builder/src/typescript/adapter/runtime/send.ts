@@ -12,10 +12,10 @@ export interface Received {
   body: Chunks;
 }
 
-/** `options` are those of `fetch` or `http.request`. */
+/** `options` are those of `fetch`. */
 export type Send = (method: string, url: URL, headers: Headers, content: Content, signal: AbortSignal, options: object) => Promise<Received>;
 
-export function failure(url: URL, reason: string): TypeError {
+export function failure(url: { origin: string }, reason: string): TypeError {
   return new TypeError(`fetch failed: ${url.origin}: ${reason}`, { cause: new Error(reason) });
 }
 
@@ -39,31 +39,37 @@ export function frameBody(method: string, headers: Headers, content: Content): C
   return chunks;
 }
 
-/** Sends one request, and waits for the head of its response. */
-export async function sendThroughHost(method: string, url: URL, headers: Headers, content: Content, signal?: AbortSignal): Promise<Received> {
-  needRequest("an outgoing request");
-  signal?.throwIfAborted();
-  if (url.protocol !== "http:" && url.protocol !== "https:") throw new TypeError(`fetch failed: the scheme ${url.protocol} is not supported`);
-  const chunks = frameBody(method, headers, content);
+export interface Outgoing {
+  method: string;
+  isSecure: boolean;
+  authority: string;
+  /** With the query. */
+  path: string;
+  headers: HeaderList;
+}
 
-  const request = new OutgoingRequest(toFields([...headers]));
+/** Sends one request, and waits for the head of its response. `onStart` gets a function that cancels that. */
+export function sendToHost({ method, isSecure, authority, path, headers }: Outgoing, chunks: Chunks | null, onStart: (cancel: (reason: unknown) => void) => void): Promise<Received> {
+  needRequest("an outgoing request");
+  const target = { origin: `${isSecure ? "https" : "http"}://${authority}` };
+  const request = new OutgoingRequest(toFields(headers));
   let writer: BodyWriter | undefined;
   let future: FutureIncomingResponse;
   try {
     request.setMethod(toMethod(method));
-    request.setScheme({ tag: url.protocol === "https:" ? "HTTPS" : "HTTP" });
-    request.setAuthority(url.host);
-    request.setPathWithQuery(url.pathname + url.search);
+    request.setScheme({ tag: isSecure ? "HTTPS" : "HTTP" });
+    request.setAuthority(authority);
+    request.setPathWithQuery(path);
   } catch {
     request[Symbol.dispose]();
-    throw failure(url, "the method or the URL is invalid");
+    throw failure(target, "the method or the URL is invalid");
   }
   try {
     if (chunks) writer = new BodyWriter(request.body());
     future = handle(request, undefined);
   } catch (error) {
     writer?.cancel();
-    throw failure(url, payloadOf(error)?.tag ?? String(error));
+    throw failure(target, payloadOf(error)?.tag ?? String(error));
   }
 
   return new Promise((resolve, reject) => {
@@ -77,18 +83,26 @@ export async function sendThroughHost(method: string, url: URL, headers: Headers
       future[Symbol.dispose]();
     };
     const fail = (reason: unknown): void => settle(() => (writer?.cancel(), reject(reason)));
-    const forget = atEnd(() => fail(failure(url, "the request that sent it has ended; pass work that outlasts its response to waitUntil")));
+    const forget = atEnd(() => fail(failure(target, "the request that sent it has ended; pass work that outlasts its response to waitUntil")));
     const stop = whenReady(future.subscribe(), () => {
       const result = future.get();
       const outcome = result?.tag === "ok" ? result.val : undefined;
-      if (outcome?.tag !== "ok") return fail(failure(url, outcome?.val.tag === "internal-error" ? String(outcome.val.val) : String(outcome?.val.tag)));
-      settle(() => {
-        const received = receive(outcome.val);
-        signal?.addEventListener("abort", () => received.body.cancel(signal.reason), { once: true });
-        resolve(received);
-      });
+      if (outcome?.tag !== "ok") return fail(failure(target, outcome?.val.tag === "internal-error" ? String(outcome.val.val) : String(outcome?.val.tag)));
+      settle(() => resolve(receive(outcome.val)));
     });
-    signal?.addEventListener("abort", () => fail(signal.reason), { once: true });
+    onStart(fail);
     if (chunks) writer?.send(chunks).catch(fail);
   });
+}
+
+/** Sends a request of `fetch`. */
+export async function sendThroughHost(method: string, url: URL, headers: Headers, content: Content, signal: AbortSignal): Promise<Received> {
+  signal.throwIfAborted();
+  if (url.protocol !== "http:" && url.protocol !== "https:") throw new TypeError(`fetch failed: the scheme ${url.protocol} is not supported`);
+  const chunks = frameBody(method, headers, content);
+  const outgoing = { method, isSecure: url.protocol === "https:", authority: url.host, path: url.pathname + url.search, headers: [...headers] };
+  const received = await sendToHost(outgoing, chunks, (cancel) => signal.addEventListener("abort", () => cancel(signal.reason), { once: true }));
+  if (signal.aborted) received.body.cancel(signal.reason);
+  else signal.addEventListener("abort", () => received.body.cancel(signal.reason), { once: true });
+  return received;
 }

@@ -17,7 +17,9 @@ export function framesOf(error: unknown): Frame[] {
   const frames: Frame[] = [];
   for (const [, name, script, line, column] of engineStack.call(error).matchAll(/^(?:[\w ]+\*)?(.*?)(?<!\/)@(.*):(\d+):(\d+)$/gm)) {
     const position = locate(script, Number(line), Number(column));
-    if (position) frames.push({ name, file: position.file ?? ADAPTER, line: position.line ?? 0 });
+    // node/http.ts names a function after its module.
+    if (position && name.startsWith("node:")) frames.push({ name: "request", file: name, line: 1 });
+    else if (position) frames.push({ name, file: position.file ?? ADAPTER, line: position.line ?? 0 });
   }
   return frames;
 }

@@ -139,7 +139,7 @@ test("a process may import WebSockets, and a package's native dependency may fal
   const packages = { "ws/index.js": 'require("fast")', "fast/index.js": 'try { require("./a.node") } catch {}', "fast/a.node": "", "fast/binding.gyp": "" };
   const { snapshot, said } = await planOf(context, { "app.js": 'import "ws";', ...Object.fromEntries(Object.entries(packages).map(([path, text]) => [`node_modules/${path}`, text])) });
   assert.deepEqual(snapshot, ["node_modules/ws/index.js", "node_modules/fast/index.js"]);
-  assert.match(said, /^warning: app.js:1: the WebSocket connections of ws fail.*\n.*them: native code \(fast\)\n$/);
+  assert.match(said, /^packages import .*them: native code \(fast\)\n$/);
 });
 
 test("a bundled server's image has the project's copy of the framework only for a command", async (context) => {

@@ -4,10 +4,10 @@ import assert from "node:assert/strict";
 import net from "node:net";
 import { isNamed, pnpmPatterns } from "../build/packages/patterns.mjs";
 import { BuildError } from "../build/report.mjs";
+import { Parser } from "../node/http/parser.ts";
 import { CommandError, interpret, splitWords } from "../process/command.ts";
 import { formatHeaders, parseHeaders } from "../process/headers.ts";
 import { isIP } from "../process/network/addresses.ts";
-import { readResponse } from "../process/network/http1.ts";
 import { searchParamsOf } from "../process/search-params.ts";
 import { parseStatements } from "../process/sqlite/text.ts";
 import { CompileError } from "../process/wasm/errors.ts";
@@ -18,19 +18,29 @@ import { parseDate } from "../runtime/date-text.ts";
 // The engine's local time.
 process.env.TZ = "UTC";
 
-/** The response or the kind of failure, if the bytes arrive in parts of this size. */
-async function receive(bytes: Buffer, size: number): Promise<unknown> {
-  let [offset, content] = [0, ""];
-  try {
-    const { status, headers, body } = await readResponse({ read: async () => (offset < bytes.length ? bytes.subarray(offset, (offset += size)) : undefined), cancel() {} }, "GET");
-    assert.deepEqual(parseHeaders(formatHeaders(headers)), headers);
-    for (let chunk = await body.read(); chunk; chunk = await body.read()) content += Buffer.from(chunk).toString("hex");
-    return [status, headers, content];
-  } catch (error) {
-    const { code } = error as { code: string };
-    if (code !== "EPROTO" && code !== "ECONNRESET") throw error;
-    return code;
+/** The complete messages, and whether the rest is damaged, if the bytes arrive in parts of this size. */
+export function parseHttp(type: "REQUEST" | "RESPONSE", bytes: Buffer, size: number): { messages: unknown[]; isDamaged: boolean } {
+  const messages: unknown[] = [];
+  let [start, body]: [unknown[], string] = [[], ""];
+  const parser = new Parser(type, {
+    onHead({ url, statusCode, headers }) {
+      const list = headers.flatMap((name, index): [string, string][] => (index % 2 ? [] : [[name, headers[index + 1]]]));
+      assert.deepEqual(parseHeaders(formatHeaders(list)), list);
+      [start, body] = [[url ?? statusCode, headers.slice(0, 2)], ""];
+      return "body";
+    },
+    onBody: (part) => (body += part.toString("latin1")),
+    onEnd: () => messages.push([...start, body]),
+  });
+  for (let offset = 0; offset < bytes.length; offset += size) {
+    const result = parser.execute(bytes.subarray(offset, offset + size));
+    if (typeof result !== "number") return assert.match(result.code, /^HPE_/), { messages, isDamaged: true };
   }
+  return { isDamaged: Boolean(parser.finish()), messages };
+}
+
+function checkHttp(type: "REQUEST" | "RESPONSE", bytes: Buffer): void {
+  assert.deepEqual(parseHttp(type, bytes, 3), parseHttp(type, bytes, bytes.length));
 }
 
 function checkCommand(script: string): void {
@@ -83,7 +93,8 @@ function checkModule(bytes: Buffer): void {
 
 /** A seed and a check. */
 export const TARGETS: [string, (text: string, bytes: Buffer) => unknown][] = [
-  ["HTTP/1.1 200 OK\r\na: b\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n", async (_, bytes) => assert.deepEqual(await receive(bytes, 3), await receive(bytes, bytes.length))],
+  ["HTTP/1.1 200 OK\r\na: b\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n", (_, bytes) => checkHttp("RESPONSE", bytes)],
+  ["PUT /a HTTP/1.1\r\ncontent-length: 2\r\n\r\nabGET / HTTP/1.0\r\n\r\n", (_, bytes) => checkHttp("REQUEST", bytes)],
   ["::ffff:1.2.3.4%e", (text) => assert.equal(isIP(text), net.isIP(text))],
   ["a=b+c&%C3%AB=%2", (text) => assert.deepEqual([...searchParamsOf(new URL(`http://a?${text}`))], [...new URL(`http://a?${text}`).searchParams])],
   [MODULE.toString(), (_, bytes) => checkModule(bytes)],

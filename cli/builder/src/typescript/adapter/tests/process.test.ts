@@ -12,11 +12,10 @@ import { Deadlines } from "../process/deadlines.ts";
 import { formatHeaders } from "../process/headers.ts";
 import { isIP } from "../process/network/addresses.ts";
 import { checkServerIdentity, describeCertificate } from "../process/network/certificate.ts";
-import { readResponse } from "../process/network/http1.ts";
 import { searchParamsOf } from "../process/search-params.ts";
 import { adviceFor } from "../process/sqlite/advice.ts";
 import { parseStatements } from "../process/sqlite/text.ts";
-import { fuzz, TARGETS } from "./fuzz.ts";
+import { fuzz, parseHttp, TARGETS } from "./fuzz.ts";
 
 const ROUNDS = Number(process.env.ROUNDS ?? 3000);
 let state = Number(process.env.SEED ?? 1);
@@ -72,27 +71,22 @@ test("the certificates of public authorities are described as in Node.js", () =>
   }
 });
 
-async function receive(wire: string): Promise<unknown> {
-  let offset = 0;
-  const read = async (): Promise<Buffer | undefined> => (offset < wire.length ? Buffer.from(wire.slice(offset, (offset += 1 + random(30))), "latin1") : undefined);
-  const { status, headers, body } = await readResponse({ read, cancel() {} }, "GET");
-  let content = "";
-  for (let chunk = await body.read(); chunk; chunk = await body.read()) content += Buffer.from(chunk).toString("latin1");
-  return [status, headers[0], content];
-}
+const receive = (wire: string): ReturnType<typeof parseHttp> => parseHttp("RESPONSE", Buffer.from(wire, "latin1"), 1 + random(40));
 
-test("a response is read in any parts, and a damaged one is an error", async () => {
+test("a response is read in any parts, and a damaged one is an error", () => {
   for (let round = 0; round < ROUNDS / 10; round++) {
     const chunks = Array.from({ length: random(4) }, () => `a${text(["b", "\r\n", "0", "\xff"], 20)}`);
     const chunked = `Transfer-Encoding: chunked\r\n\r\n${chunks.map((one) => `${one.length.toString(16)}${pick(["", ";a=b"])}\r\n${one}\r\n`).join("")}0\r\n${pick(["", "a: b\r\n"])}\r\n`;
-    const wire = `${pick(["", "HTTP/1.1 100 Continue\r\n\r\n"])}HTTP/1.1 201 Created\r\nName:  Zoë \r\n${pick([chunked, `content-length: ${chunks.join("").length}\r\n\r\n${chunks.join("")}`])}`;
-    assert.deepEqual(await receive(wire), [201, ["name", "Zoë"], chunks.join("")]);
-    const at = random(wire.length);
-    await assert.rejects(receive(wire.slice(0, at)), { code: "ECONNRESET" });
-    await receive(wire.slice(0, at) + String.fromCharCode(random(256)) + wire.slice(at + 1)).catch(({ code }) => assert.match(code, /^(EPROTO|ECONNRESET)$/));
+    const wire = `HTTP/1.1 201 Created\r\nName:  Zoë \r\n${pick([chunked, `content-length: ${chunks.join("").length}\r\n\r\n${chunks.join("")}`])}`;
+    const message = [201, ["Name", "Zoë"], chunks.join("")];
+    assert.deepEqual(receive(`HTTP/1.1 100 Continue\r\n\r\n${wire}${wire}`), { messages: [[100, [], ""], message, message], isDamaged: false });
+    const at = 1 + random(wire.length - 1);
+    assert.deepEqual(receive(wire.slice(0, at)), { messages: [], isDamaged: true });
+    receive(wire.slice(0, at) + String.fromCharCode(random(256)) + wire.slice(at + 1));
   }
-  for (const headers of ["content-length: 1\r\ncontent-length: 2", "content-length: 1\r\ntransfer-encoding: chunked", `a: ${"b".repeat(70_000)}`]) {
-    await assert.rejects(receive(`HTTP/1.1 200 OK\r\n${headers}\r\n\r\nab`), { code: "EPROTO" });
+  const chunked = "transfer-encoding: chunked";
+  for (const rest of ["content-length: 1\r\ncontent-length: 2", "content-length: -1", `content-length: 1\r\n${chunked}`, `${chunked}\r\n\r\nx`, "a : b", "a: b\n", `a: ${"b".repeat(17_000)}`]) {
+    assert.deepEqual(receive(`HTTP/1.1 200 OK\r\n${rest}\r\n\r\n0\r\n\r\n`), { messages: [], isDamaged: true }, rest);
   }
 });
 

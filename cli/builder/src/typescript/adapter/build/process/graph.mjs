@@ -3,7 +3,7 @@
 import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, extname, join, relative, resolve } from "node:path";
 import { digest, manifestIn, readIfPresent } from "../install.mjs";
-import { builtinSource, isPlainHonoServer, NEEDS_WEBSOCKETS, PROCESS_PACKAGES, whyUnsupported } from "../modules.mjs";
+import { builtinSource, isPlainHonoServer, PROCESS_PACKAGES, whyUnsupported } from "../modules.mjs";
 import { BuildError } from "../report.mjs";
 import { INTERFACE, isOwn, startResolver } from "../sources.mjs";
 import { compile } from "./compile.mjs";
@@ -105,8 +105,7 @@ export class Graph {
     if (known && existsSync(known)) return this.#unlessRefused(specifier, known);
 
     const { path, external } = await this.#find(specifier, importer, kind, key);
-    // Many programs import these for an optional feature. A connection fails when it is made.
-    const reason = NEEDS_WEBSOCKETS.test(specifier) ? undefined : whyUnsupported(specifier, path, "process", !isOwn(importer));
+    const reason = whyUnsupported(specifier, path, "process", !isOwn(importer));
     if (reason || external || !path.startsWith("/")) return `!${reason ?? `Cannot find module '${specifier}'`}`;
     if (this.server?.isLeftOut(importer, relative(".", path))) return `!Cannot find module '${specifier}'`;
     if (isOwn(importer)) this.#cache.targets[key] = relative(".", path);

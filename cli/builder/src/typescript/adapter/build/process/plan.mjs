@@ -3,7 +3,7 @@
 import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, extname, join, normalize, relative } from "node:path";
 import { manifestIn } from "../install.mjs";
-import { isNative, MISSING_MODULES, NATIVE_PASSWORDS, NEEDS_WEBSOCKETS, packageName, VIEW_ENGINES } from "../modules.mjs";
+import { isNative, MISSING_MODULES, NATIVE_PASSWORDS, packageName, VIEW_ENGINES } from "../modules.mjs";
 import { dependenciesOf } from "../packages/workspace.mjs";
 import { BuildError, say, warn } from "../report.mjs";
 import { packageSettings } from "../settings.mjs";
@@ -20,6 +20,8 @@ const OPTIONAL_BYTES_MAX = 2 << 20;
 /** Often listed in `dependencies`, but no server loads them by a computed name. */
 const BUILD_TOOLS = /^(astro|@astrojs\/.*|vite|nodemon|pm2|tailwindcss|typescript)$/;
 const BUILD_SETTINGS = /(^|\/)(astro|eslint|next|postcss|svelte|tailwind|vite|vitest|webpack)\.config\.\w+$/;
+/** Code that needs sockets without importing a module for them. */
+const USES_WEBSOCKETS = /\bnew WebSocket\(|\.(on|once|addListener)\(\s*["'`]upgrade["'`]/;
 
 /** @param {string} path */
 function isScript(path) {
@@ -78,7 +80,6 @@ function check(graph, paths) {
       const missing = members.find((name) => graph.units.get(target)?.exported?.includes(name) === false);
       if (missing) errors.push(`${path}:${line}: ${specifier} has no export named ${missing}`);
       if (isMissing(target)) warn(`${path}:${line}: the functions of ${specifier} fail in a sandbox`);
-      if (NEEDS_WEBSOCKETS.test(specifier)) warn(`${path}:${line}: the WebSocket connections of ${specifier} fail in a sandbox; use server-sent events`);
       if (target === "node:cluster") warn(`${path}:${line}: cluster.fork fails in a sandbox; set \`workers\` under [sandbox] in euston.toml`);
       if (!target.startsWith("!")) continue;
       // The program can catch the failure of a call.
@@ -160,7 +161,9 @@ export async function plan(graph, entry, layout, commands) {
   }
   listMissing(graph, [...used]);
   await graph.reach(Object.values(packages).filter(isFile).filter(isSmall), isAvailable);
-  const needsSockets = [...graph.units.values()].some((unit) => unit.needsSockets);
+  // A released project must not need a further capability.
+  const usesWebSockets = packageSettings().followsProject && certain.some((path) => isOwn(path) && USES_WEBSOCKETS.test(readFileSync(path, "utf8")));
+  const needsSockets = usesWebSockets || [...graph.units.values()].some((unit) => unit.needsSockets);
   const needsIntl = [...graph.units.values()].some((unit) => unit.needsIntl);
   await graph.reach(Object.values(bins), isAvailable);
 

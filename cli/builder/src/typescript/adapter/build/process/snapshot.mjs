@@ -40,6 +40,8 @@ function plugin(toolchain, settings) {
         if (omittedInterfaces(settings).includes(path)) return { path, namespace: "inline", pluginData: "module.exports = {};" };
         if (path === "euston:engine" || INTERFACE.test(path)) return { path, external: true };
         if (path === "abort-controller") return { path, namespace: "inline", pluginData: ABORT_CONTROLLER };
+        // ws tries to load these native packages.
+        if (path === "bufferutil" || path === "utf-8-validate") return { path, namespace: "inline", pluginData: 'throw new Error("not installed");' };
         const builtin = builtinSource(path, "process");
         if (builtin) return { path: builtin.name, namespace: "inline", pluginData: builtin.source };
         return build.resolve(path, { importer, kind, resolveDir: importer.startsWith(toolchain) && !path.startsWith("readable-stream/") ? resolveDir : toolchain, pluginData: "plain" });

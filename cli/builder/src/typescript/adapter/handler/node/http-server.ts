@@ -1,15 +1,18 @@
 // The server of `node:http`. Listening opens no port: it makes the server the handler of the component's requests.
 
 import { EventEmitter } from "node:events";
+import { Writable } from "node:stream";
 import { type Exchange, listen } from "../exchange.ts";
 import { atEnd, guarded } from "../loop.ts";
 import type { Chunks } from "../../runtime/messages.ts";
 import type { BodyWriter } from "../../runtime/wire.ts";
-import { type Done, type HeaderValue, IncomingMessage, OutgoingMessage, Socket } from "../../node/http-message.ts";
+import { type Done, IncomingMessage, NO_BODY, Socket } from "../../node/http-message.ts";
+import { addHeaderMethods, type HeaderValue } from "../../node/http/headers.ts";
 
 type Listener = (request: IncomingMessage, response: ServerResponse) => unknown;
 
-export class ServerResponse extends OutgoingMessage {
+export class ServerResponse extends addHeaderMethods(Writable) {
+  override _values = new Map<string, [string, HeaderValue]>();
   statusCode = 200;
   statusMessage: string | undefined;
   finished = false;
@@ -25,7 +28,7 @@ export class ServerResponse extends OutgoingMessage {
   constructor(request: IncomingMessage, exchange: Exchange) {
     super();
     this.req = request;
-    this.socket = this.connection = request.socket;
+    this.socket = this.connection = request.socket as Socket;
     this._exchange = exchange;
     this.socket.once("close", () => this.destroy());
   }
@@ -128,7 +131,7 @@ export class Server extends EventEmitter {
     }
     // As behind any proxy, the client's address is in X-Forwarded-For.
     const socket = Object.assign(new Socket(), { encrypted: exchange.isSecure, remoteAddress: "127.0.0.1" });
-    const request = Object.assign(new IncomingMessage(socket, headers, body), { method: exchange.method, url: exchange.path });
+    const request = Object.assign(new IncomingMessage(socket, headers, body ?? NO_BODY), { method: exchange.method, url: exchange.path });
     const response = new ServerResponse(request, exchange);
     atEnd(() => response.destroy());
     await Promise.all(this.listeners("request").map((listener) => (listener as Listener).call(this, request, response)));

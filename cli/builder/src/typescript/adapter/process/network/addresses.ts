@@ -12,6 +12,7 @@ export function parseAddress(text: string): IpAddress | undefined {
 }
 
 export function formatAddress(parts: number[]): string {
+  if (parts.slice(0, 6).join() === "0,0,0,0,0,65535") return `::ffff:${parts.slice(6).flatMap((group) => [group >> 8, group & 255]).join(".")}`;
   return parts.length === 4 ? parts.join(".") : new URL(`http://[${parts.map((group) => group.toString(16)).join(":")}]`).hostname.slice(1, -1);
 }
 

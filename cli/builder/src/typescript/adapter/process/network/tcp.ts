@@ -1,5 +1,6 @@
-// Name lookups and outgoing connections on wasi:sockets.
+// Name lookups, connections and listeners on wasi:sockets.
 
+import type { AddressInfo } from "node:net";
 import { errno } from "unenv/node/internal/os/constants";
 import type { Pollable } from "wasi:io/poll@0.2.12";
 import type { InputStream, OutputStream } from "wasi:io/streams@0.2.12";
@@ -12,10 +13,13 @@ import { needHost } from "../../runtime/snapshot.ts";
 import { ROOT } from "../context.ts";
 import { type Source, Watch } from "../loop.ts";
 import { settings } from "../settings.ts";
-import { Handle } from "../timers.ts";
+import { Handle, Timeout } from "../timers.ts";
 import { formatAddress, parseAddress } from "./addresses.ts";
 
 const READ_BYTES = 65_536n;
+const BACKLOG = 1024n;
+/** After a failure to accept, as when the pod has too many sockets. */
+const ACCEPT_PAUSE_MILLISECONDS = 100;
 const CODES: Record<string, string | undefined> = {
   "access-denied": "EACCES",
   "address-in-use": "EADDRINUSE",
@@ -37,6 +41,8 @@ const CODES: Record<string, string | undefined> = {
 /** Those of failed lookups are libuv's. */
 const NUMBERS: Record<string, number> = { ...errno, EAI_AGAIN: 3001, EAI_FAIL: 3004, ENOTFOUND: 3008 };
 
+export type Accepted = [TcpSocket, InputStream, OutputStream];
+
 let network: Network | undefined;
 
 export function needSockets(): void {
@@ -55,7 +61,18 @@ function systemError(error: unknown, syscall: string, details: object = {}): unk
   if (!reason) return error;
   (error as { payload: { val?: Disposable } }).payload.val?.[Symbol.dispose]();
   const code = CODES[reason] ?? "EIO";
-  return Object.assign(new Error(`${syscall} ${code} ${Object.values(details).join(":")}`.trim()), { errno: -NUMBERS[code], code, syscall }, details);
+  const meaning = code === "EADDRINUSE" ? ": address already in use" : "";
+  return Object.assign(new Error(`${syscall} ${code}${meaning} ${Object.values(details).join(":")}`.trim()), { errno: -NUMBERS[code], code, syscall }, details);
+}
+
+function toSocketAddress(address: string, port: number): IpSocketAddress {
+  const ip = parseAddress(address);
+  if (!ip) throw Object.assign(new TypeError(`Invalid IP address: ${address}`), { code: "ERR_INVALID_IP_ADDRESS" });
+  return { tag: ip.tag, val: { address: ip.val, port, flowInfo: 0, scopeId: 0 } } as IpSocketAddress;
+}
+
+function describe({ tag, val }: IpSocketAddress): AddressInfo {
+  return { address: formatAddress(val.address), family: tag === "ipv4" ? "IPv4" : "IPv6", port: val.port };
 }
 
 /** Repeats an operation while it would block. */
@@ -102,25 +119,29 @@ export class TcpConnection {
   #streams: { input: InputStream; output: OutputStream; readable: Watch; writable: Watch } | undefined;
 
   /** Returns the local address. Never settles if the connection is closed meanwhile. */
-  async open(address: string, port: number, readable: Source, writable: Source): Promise<{ address: string; port: number }> {
+  async open(address: string, port: number, readable: Source, writable: Source): Promise<AddressInfo> {
     needSockets();
     try {
-      const ip = parseAddress(address);
-      if (!ip) throw Object.assign(new TypeError(`Invalid IP address: ${address}`), { code: "ERR_INVALID_IP_ADDRESS" });
-      const socket = (this.#socket = createTcpSocket(ip.tag));
-      socket.startConnect((network ??= instanceNetwork()), { tag: ip.tag, val: { address: ip.val, port, flowInfo: 0, scopeId: 0 } } as IpSocketAddress);
-      const finish = (): IpSocketAddress => {
-        const [input, output] = socket.finishConnect();
-        this.#streams = { input, output, readable: new Watch(input.subscribe(), readable), writable: new Watch(output.subscribe(), writable) };
-        this.#watches.push(this.#streams.readable, this.#streams.writable);
-        return socket.localAddress();
-      };
-      const local = (await whenDone(socket.subscribe(), finish, this.#watches)).val;
-      return { address: formatAddress(local.address), port: local.port };
+      const target = toSocketAddress(address, port);
+      const socket = (this.#socket = createTcpSocket(target.tag));
+      socket.startConnect((network ??= instanceNetwork()), target);
+      return await whenDone(socket.subscribe(), () => this.adopt([socket, ...socket.finishConnect()], readable, writable), this.#watches);
     } catch (error) {
       this.close();
       throw systemError(error, "connect", { address, port });
     }
+  }
+
+  /** Returns the local address. */
+  adopt([socket, input, output]: Accepted, readable: Source, writable: Source): AddressInfo {
+    this.#socket = socket;
+    this.#streams = { input, output, readable: new Watch(input.subscribe(), readable), writable: new Watch(output.subscribe(), writable) };
+    this.#watches.push(this.#streams.readable, this.#streams.writable);
+    return describe(socket.localAddress());
+  }
+
+  get peer(): AddressInfo {
+    return describe((this.#socket as TcpSocket).remoteAddress());
   }
 
   /** Asks for one report to `readable`. */
@@ -178,5 +199,50 @@ export class TcpConnection {
     for (const watch of this.#watches.splice(0)) watch.close();
     for (const resource of [this.#streams?.input, this.#streams?.output, this.#socket]) resource?.[Symbol.dispose]();
     this.#streams = this.#socket = undefined;
+  }
+}
+
+export class TcpListener {
+  readonly address: AddressInfo;
+  readonly #watch: Watch;
+  #socket: TcpSocket | undefined;
+
+  constructor(address: string, port: number, onConnection: (accepted: Accepted) => void) {
+    needSockets();
+    try {
+      const local = toSocketAddress(address, port);
+      const socket = (this.#socket = createTcpSocket(local.tag));
+      // The node completes both steps at once.
+      socket.startBind((network ??= instanceNetwork()), local);
+      socket.finishBind();
+      socket.setListenBacklogSize(BACKLOG);
+      socket.startListen();
+      socket.finishListen();
+      this.address = describe(socket.localAddress());
+      this.#watch = new Watch(socket.subscribe(), { context: ROOT, onReady: () => this.#accept(onConnection) });
+      this.#watch.arm();
+    } catch (error) {
+      this.#socket?.[Symbol.dispose]();
+      throw systemError(error, "listen", { address, port });
+    }
+  }
+
+  /** One in each turn of the event loop. */
+  #accept(onConnection: (accepted: Accepted) => void): void {
+    const arm = (): void => this.#socket && this.#watch.arm();
+    let accepted: Accepted;
+    try {
+      accepted = (this.#socket as TcpSocket).accept();
+    } catch (error) {
+      return reasonOf(error) === "would-block" ? arm() : void new Timeout(arm, ACCEPT_PAUSE_MILLISECONDS).unref();
+    }
+    arm();
+    onConnection(accepted);
+  }
+
+  close(): void {
+    this.#watch.close();
+    this.#socket?.[Symbol.dispose]();
+    this.#socket = undefined;
   }
 }

@@ -1,8 +1,8 @@
 // Replaces `@hono/node-server`, which would turn each Request into Node.js's messages and back.
 
 import type { Fetch } from "../../runtime/application.ts";
-import { type Exchange, fromFetch } from "../exchange.ts";
-import { peerOf, Server } from "./http-server.ts";
+import { type Exchange, fromFetch, peerOf } from "../exchange.ts";
+import { Server } from "./http-server.ts";
 
 interface Options {
   fetch: Fetch;
@@ -16,7 +16,7 @@ function bindings({ head }: Exchange): object {
 }
 
 export function createAdaptorServer({ fetch, serverOptions }: Options): Server {
-  return Object.assign(new Server(serverOptions), { _serve: fromFetch(fetch, bindings) });
+  return Object.assign(new Server(serverOptions), { _serve: fromFetch(fetch, bindings), _servesSockets: false });
 }
 
 export function serve(options: Options, onListening?: (address: unknown) => void): Server {

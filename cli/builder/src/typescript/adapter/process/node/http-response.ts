@@ -1,133 +1,159 @@
-// ServerResponse. As in Node.js, it has the interface of a Writable without the cost of one.
+// ServerResponse. It writes to the node's exchange if it has one, and otherwise to a socket.
 
-import { Stream } from "node:stream";
-import { codedError, type Done, type HeaderValue, type IncomingMessage, OutgoingMessage } from "../../node/http-message.ts";
-import { toBytes } from "../../runtime/messages.ts";
-import { EMPTY, type Exchange } from "../exchange.ts";
+import { invalidArgValue } from "#std/errors/core.js";
+import { validateObject } from "#std/internal/validation.js";
+import { STATUS_CODES } from "unenv/node/http";
+import { codedError, type Done, type IncomingMessage } from "../../node/http-message.ts";
+import { coded, headersSent } from "../../node/http/errors.ts";
+import { type HeaderValue, toPairs, validateHeaderName, validateHeaderValue, validateText } from "../../node/http/headers.ts";
+import { type HttpSocket, OutgoingMessage } from "../../node/http/outgoing.ts";
+import { inspect } from "../../runtime/inspect.ts";
+import type { Exchange } from "../exchange.ts";
 import { formatHeaders } from "../headers.ts";
 import { nextTick } from "../tasks.ts";
-import type { ServerSocket } from "./http-server.ts";
+import type { Server, ServerSocket } from "./http-server.ts";
 
 type Part = { bytes: Uint8Array; isLast: boolean; done: Done | undefined };
 
-const HEADER_MEMBERS = ["headersSent", "setHeader", "appendHeader", "getHeader", "getHeaders", "getHeaderNames", "hasHeader", "removeHeader"] as const;
-
-function bytesOf(chunk: unknown, encoding: unknown): Uint8Array {
-  if (chunk instanceof Uint8Array) return chunk;
-  if (typeof chunk === "string") return typeof encoding === "string" && encoding !== "utf8" ? Buffer.from(chunk, encoding as BufferEncoding) : toBytes(chunk);
-  throw Object.assign(new TypeError('The "chunk" argument must be of type string or an instance of Buffer or Uint8Array'), { code: "ERR_INVALID_ARG_TYPE" });
+function onSocketClose(this: HttpSocket): void {
+  this._httpMessage?._emitClose();
 }
 
-export class ServerResponse extends Stream {
-  declare setHeader: (name: string, value: HeaderValue) => this;
-  declare appendHeader: (name: string, value: HeaderValue) => this;
+export class ServerResponse extends OutgoingMessage {
   statusCode = 200;
   statusMessage: string | undefined;
-  writable = true;
-  finished = false;
-  writableFinished = false;
-  writableNeedDrain = false;
-  destroyed = false;
-  closed = false;
   req: IncomingMessage;
-  socket: ServerSocket;
-  _header: string | null = null;
-  _values = new Map<string, HeaderValue>();
-  _exchange: Exchange;
+  /** The one in the head. */
   _status = 200;
-  /** What waits while the client is behind. */
-  _queue: Part[] | undefined;
-  /** The server's responses. */
-  _open: Set<ServerResponse>;
+  declare maxRequestsOnConnectionReached: boolean | undefined;
+  declare _server: Server | undefined;
+  /** The client sends its body only after "100 Continue". */
+  declare _awaitsContinue: boolean | undefined;
+  declare _exchange: Exchange | undefined;
+  /** What waits while the exchange's client is behind. */
+  declare _queue: Part[] | undefined;
+  /** The exchange has the whole response. */
+  declare _isSent: boolean | undefined;
 
-  constructor(request: IncomingMessage, exchange: Exchange, open: Set<ServerResponse>) {
-    super();
+  constructor(request: IncomingMessage, options?: { highWaterMark?: number }) {
+    super(options);
     this.req = request;
-    this.socket = request.socket as ServerSocket;
+    if (request.method === "HEAD") this._hasBody = false;
+    if (request.httpVersionMajor < 1 || request.httpVersionMinor < 1) {
+      this.useChunkedEncodingByDefault = /\bchunked\b/i.test(String(request.headers.te));
+      this.shouldKeepAlive = false;
+    }
+  }
+
+  _assignExchange(exchange: Exchange, server: Server): this {
+    this.socket = this.req.socket as HttpSocket;
     this._exchange = exchange;
-    this._open = open.add(this);
+    this._server = server;
+    server._responses.add(this);
     exchange.onAbort = () => {
       this.destroyed = true;
       nextTick(() => this._close());
     };
-  }
-
-  get connection(): ServerSocket {
-    return this.socket;
-  }
-
-  get writableEnded(): boolean {
-    return this.finished;
-  }
-
-  get writableLength(): number {
-    return this._queue?.reduce((sum, { bytes }) => sum + bytes.length, 0) ?? 0;
-  }
-
-  setHeaders(headers: Iterable<[string, HeaderValue]>): this {
-    const list = [...headers];
-    for (const [name] of list) this._values.delete(name.toLowerCase());
-    for (const [name, value] of list) this.appendHeader(name, value);
     return this;
   }
 
-  writeHead(status: number, reason?: unknown, given?: unknown): this {
-    if (this._header) throw codedError("ERR_HTTP_HEADERS_SENT", "Cannot write headers after they are sent to the client");
-    if (!(status >= 100 && status <= 999)) throw Object.assign(new RangeError(`Invalid status code: ${status}`), { code: "ERR_HTTP_INVALID_STATUS_CODE" });
-    if (typeof reason === "string") this.statusMessage = reason;
-    const headers = typeof reason === "string" ? given : (given ?? reason);
-    if (Array.isArray(headers)) this.setHeaders(Array.isArray(headers[0]) ? headers : headers.flatMap((name, index) => (index % 2 ? [] : [[name, headers[index + 1]]])));
-    else if (headers) for (const name of Object.keys(headers)) this.setHeader(name, (headers as Record<string, HeaderValue>)[name]);
-    this.statusCode = this._status = status | 0;
-    this._header = `HTTP/1.1 ${status}`;
+  assignSocket(socket: HttpSocket): void {
+    if (socket._httpMessage) throw codedError("ERR_HTTP_SOCKET_ASSIGNED", "ServerResponse has an already assigned socket");
+    socket._httpMessage = this;
+    this.socket = socket.on("close", onSocketClose);
+    this.emit("socket", socket);
+    this._flush();
+  }
+
+  detachSocket(socket: HttpSocket): void {
+    socket.off("close", onSocketClose)._httpMessage = this.socket = null;
+  }
+
+  override get writableFinished(): boolean {
+    return this._exchange ? Boolean(this._isSent) : super.writableFinished;
+  }
+
+  override get writableLength(): number {
+    return this._exchange ? (this._queue?.reduce((sum, { bytes }) => sum + bytes.length, 0) ?? 0) : super.writableLength;
+  }
+
+  writeHead(given: number, reason?: unknown, third?: unknown): this {
+    if (this._header) throw headersSent("write");
+    const status = given | 0;
+    if (status < 100 || status > 999) throw coded(RangeError, "ERR_HTTP_INVALID_STATUS_CODE", `Invalid status code: ${typeof given === "object" ? inspect(given) : given}`);
+    const headers = typeof reason === "string" ? third : (third ?? reason);
+    if (Array.isArray(headers)) {
+      if (headers.length % 2 === 1 && !Array.isArray(headers[0])) throw invalidArgValue("headers", headers);
+      const pairs = toPairs<HeaderValue>(headers);
+      for (const [name] of pairs) this._values.delete(String(name).toLowerCase());
+      for (const [name, value] of pairs) this.appendHeader(name, value);
+    } else if (headers) for (const name of Object.keys(headers)) this.setHeader(name, (headers as Record<string, HeaderValue>)[name]);
+    this.statusCode = this._status = status;
+    this.statusMessage = typeof reason === "string" ? reason : this.statusMessage || (STATUS_CODES as Record<number, string>)[status] || "unknown";
+    if (status < 200 || status === 204 || status === 304) this._hasBody = false;
+    if (this._exchange) return (this._header = `HTTP/1.1 ${status}`), this;
+
+    validateText(this.statusMessage, "statusMessage");
+    // A client could wait for chunks that cannot follow, or still send its body.
+    if (this._awaitsContinue || ((status === 204 || status === 304) && this._values.has("transfer-encoding"))) this.shouldKeepAlive = false;
+    this._storeHeader(`HTTP/1.1 ${status} ${this.statusMessage}\r\n`);
     return this;
   }
 
-  _implicitHeader(): void {
+  override _implicitHeader(): void {
     this.writeHead(this.statusCode);
   }
 
-  flushHeaders(): void {
-    if (!this._exchange.hasBegun) this._put(EMPTY, false, undefined);
+  override _keepAliveLines(): string | undefined {
+    const { keepAliveTimeout = 0, maxRequestsPerSocket = 0 } = this._server ?? {};
+    if (!this.useChunkedEncodingByDefault && !this._values.has("content-length")) return undefined;
+    if (this.maxRequestsOnConnectionReached) return "Connection: close\r\n";
+    const limits = `Keep-Alive: timeout=${Math.floor(keepAliveTimeout / 1000)}${maxRequestsPerSocket > 0 ? `, max=${maxRequestsPerSocket}` : ""}\r\n`;
+    return `Connection: keep-alive\r\n${keepAliveTimeout && !this._values.has("keep-alive") ? limits : ""}`;
   }
 
-  write(chunk: unknown, encoding?: unknown, callback?: Done): boolean {
-    const done = typeof encoding === "function" ? (encoding as Done) : callback;
-    if (this.finished) {
-      const error = codedError("ERR_STREAM_WRITE_AFTER_END", "write after end");
-      nextTick(() => (done?.(error), this.destroyed || this.emit("error", error)));
-      return false;
+  /** The node answers "Expect: 100-continue" itself, and passes on no informational response. */
+  _inform(status: string, lines: string, done?: Done): void {
+    if (!this._exchange) this._writeRaw(`HTTP/1.1 ${status}\r\n${lines}\r\n`, done);
+    else if (done) nextTick(done);
+  }
+
+  writeContinue(done?: Done): void {
+    this._awaitsContinue = false;
+    this._inform("100 Continue", "", done);
+  }
+
+  writeProcessing(done?: Done): void {
+    this._inform("102 Processing", "", done);
+  }
+
+  writeEarlyHints(hints: Record<string, string | string[]>, done?: Done): void {
+    validateObject(hints, "hints");
+    const { link = [], ...others } = hints;
+    const headers = Object.entries({ Link: [link].flat().join(", "), ...others });
+    for (const [name, value] of headers) {
+      validateHeaderName(name);
+      validateHeaderValue(name, value);
     }
-    this._put(bytesOf(chunk, encoding), false, done);
-    if (this._queue) this.writableNeedDrain = true;
-    return !this._queue && !this.destroyed;
+    if (headers[0][1]) this._inform("103 Early Hints", headers.map(([name, value]) => `${name}: ${value}\r\n`).join(""), done);
   }
 
-  end(chunk?: unknown, encoding?: unknown, callback?: unknown): this {
-    const done = (typeof chunk === "function" ? chunk : typeof encoding === "function" ? encoding : callback) as Done | undefined;
-    if (done && this.writableFinished) nextTick(done, codedError("ERR_STREAM_ALREADY_FINISHED", "Cannot call end after a stream was finished"));
-    else if (done) this.once("finish", done);
-    if (this.finished) return this;
-    this._put(chunk && chunk !== done ? bytesOf(chunk, encoding) : EMPTY, true, (error) => error || this._finish());
-    this.finished = true;
-    return this;
-  }
-
-  _put(bytes: Uint8Array, isLast: boolean, done: Done | undefined): void {
-    if (!this._header) this._implicitHeader();
-    if (this._queue) return void this._queue.push({ bytes, isLast, done });
-    this.socket._timer?.refresh();
-    const wait = this._exchange.send(bytes, isLast, this._status, this._exchange.hasBegun ? "" : this._headerText(isLast ? bytes.length : undefined));
-    if (!wait) return this._report(done);
+  override _put(bytes: Uint8Array, isLast: boolean, done?: Done): boolean {
+    const exchange = this._exchange;
+    if (!exchange) return super._put(bytes, isLast, done);
+    this._headerSent = true;
+    if (this._queue) return this._queue.push({ bytes, isLast, done }), false;
+    (this.req.socket as ServerSocket)._timer?.refresh();
+    const wait = exchange.send(bytes, isLast, this._status, exchange.hasBegun ? "" : this._headerText(isLast ? bytes.length : undefined));
+    if (!wait) return this._report(done), !this.destroyed;
     const queue: Part[] = (this._queue = []);
     void wait.then(() => {
       this._report(done);
       this._queue = undefined;
       for (const part of queue) this._put(part.bytes, part.isLast, part.done);
-      if (this._queue || this.destroyed || !this.writableNeedDrain) return;
-      this.writableNeedDrain = false;
-      this.emit("drain");
+      if (!this._queue) this._onDrain();
     });
+    return false;
   }
 
   _report(done: Done | undefined): void {
@@ -137,52 +163,43 @@ export class ServerResponse extends Stream {
   /** `size` is that of the whole body. */
   _headerText(size: number | undefined): string {
     let text = "";
-    this._values.forEach((value, name) => {
+    this._values.forEach((entry, name) => {
+      const value = entry[1];
       // `setHeader` has checked them, but an array can change afterwards.
       text += typeof value === "object" ? formatHeaders([value].flat().map((one) => [name, String(one)])) : `${name}:${value}\n`;
     });
-    const needsLength = size !== undefined && !this._values.has("content-length") && this._status !== 204 && this._status !== 304 && this._exchange.head.method !== "HEAD";
-    return needsLength ? `${text}content-length:${size}\n` : text;
+    return size !== undefined && this._hasBody && !this._values.has("content-length") ? `${text}content-length:${size}\n` : text;
   }
 
-  _finish(): void {
-    this.writableFinished = true;
+  override _onFinished(): void {
+    if (!this._exchange) return super._onFinished();
+    this._isSent = true;
     nextTick(() => this._close());
     this.emit("finish");
   }
 
+  /** The exchange has ended. */
   _close(): void {
     const request = this.req;
+    const socket = request.socket as ServerSocket;
     this.destroyed = this.closed = true;
-    this._open.delete(this);
-    this.socket._timer?.close();
-    if (!this.writableFinished) {
+    this._server?._responses.delete(this);
+    socket._timer?.close();
+    if (!this._isSent) {
       if (!request.aborted && !request.readableEnded) {
         request.aborted = true;
         request.emit("aborted");
       }
       request.destroy(request.listenerCount("error") > 0 ? codedError("ECONNRESET", "aborted") : undefined);
-      this.socket.destroy();
+      socket.destroy();
     } else if (request.listenerCount("close") + request.listenerCount("end") > 0 && request.readableFlowing === null) request.resume();
     this.emit("close");
   }
 
-  destroy(): this {
+  override destroy(error?: Error): this {
+    if (!this._exchange) return super.destroy(error);
     if (!this._exchange.hasEnded) this._exchange.abort();
     return this;
   }
-
-  setTimeout(milliseconds: number, callback?: () => void): this {
-    this.socket.setTimeout(milliseconds);
-    return callback ? this.on("timeout", callback) : this;
-  }
-
-  // The node combines small writes, and answers "Expect: 100-continue".
-  cork(): void {}
-
-  uncork(): void {}
-
-  writeContinue(): void {}
 }
-
-for (const name of HEADER_MEMBERS) Object.defineProperty(ServerResponse.prototype, name, Object.getOwnPropertyDescriptor(OutgoingMessage.prototype, name) as PropertyDescriptor);
+ServerResponse.prototype.sendDate = true;

@@ -6,8 +6,9 @@ import type { SecureContextOptions } from "node:tls";
 import { codedError, type Done } from "../../node/http-message.ts";
 import { missing } from "../../node/missing.ts";
 import { type Certificate, checkServerIdentity, describeCertificate } from "../network/certificate.ts";
+import { connectArguments, type Options as SocketOptions } from "../network/connect-options.ts";
 import { defaults, SecureContext, systemRoots, tlsError } from "../network/secure-context.ts";
-import { connectArguments, type Options as SocketOptions, Server, Socket } from "./net.ts";
+import { type Detour, Socket } from "../network/socket.ts";
 
 interface Options extends SocketOptions, SecureContextOptions {
   socket?: Duplex;
@@ -18,6 +19,7 @@ interface Options extends SocketOptions, SecureContextOptions {
 }
 
 const PART_BYTES = 65_536;
+const Server = missing("a TLS server", "the gateway terminates TLS");
 
 class TLSSocket extends Socket {
   readonly encrypted = true;
@@ -65,15 +67,15 @@ class TLSSocket extends Socket {
       throw error;
     }
     const onConnect = (): void => {
-      const { remoteAddress, remotePort, remoteFamily, localAddress, localPort } = transport;
-      Object.assign(this, { connecting: false, pending: false, remoteAddress, remotePort, remoteFamily, localAddress, localPort });
+      const { remoteAddress, remotePort, remoteFamily, localAddress, localPort, localFamily } = transport;
+      Object.assign(this, { connecting: false, pending: false, remoteAddress, remotePort, remoteFamily, localAddress, localPort, localFamily });
       this.#receive(new Uint8Array());
     };
     // After STARTTLS, the earlier readers must not get ciphertext, and it must not be decoded as text.
     transport.removeAllListeners("data").removeAllListeners("readable");
     Object.assign((transport as { _readableState?: object })._readableState ?? {}, { decoder: null, encoding: null });
     transport.allowHalfOpen = true;
-    transport.on("data", (bytes: Buffer) => this.#receive(bytes)).on("end", () => this.#end()).on("error", (error) => this.destroy(error));
+    transport.on("data", (bytes: Buffer) => this.#receive(bytes)).on("end", () => this.#end()).on("error", (error) => (this.connecting ? this._failToConnect(error) : this._detour || this.destroy(error)));
     transport.on("close", () => this.#hasEnded || this.destroy()).on("lookup", (...args) => this.emit("lookup", ...args)).resume();
     this.connecting = Boolean(transport.connecting);
     if (this.connecting) transport.once("connect", () => (onConnect(), this.emit("connect"), this.emit("ready")));
@@ -90,7 +92,8 @@ class TLSSocket extends Socket {
       progress = session.receive(bytes);
     } catch (error) {
       if (this.#transport.writable) this.#transport.write(session.close());
-      return void this.destroy(tlsError(error));
+      const failure: NodeJS.ErrnoException = tlsError(error);
+      return void (failure.code === "UNABLE_TO_VERIFY_LEAF_SIGNATURE" ? this._failToConnect(failure) : this.destroy(failure));
     }
     if (progress.ciphertext.length > 0 && this.#transport.writable) this.#transport.write(progress.ciphertext);
     if (this.secureConnecting && !progress.isHandshaking) this.#secure(session);
@@ -129,8 +132,20 @@ class TLSSocket extends Socket {
     else this._deliver(undefined);
   }
 
+  /** The host then makes and verifies the connection. */
+  override _takeDetour(detour: Detour): void {
+    this.#session?.[Symbol.dispose]();
+    this.#session = undefined;
+    this.#hasEnded = true;
+    this.#transport.destroy();
+    this.secureConnecting = false;
+    super._takeDetour(detour);
+    this.#resume();
+  }
+
   override _read(): void {
-    this.#transport.resume();
+    if (this._detour) super._read();
+    else this.#transport.resume();
   }
 
   override _noteWriter(): void {
@@ -138,11 +153,12 @@ class TLSSocket extends Socket {
   }
 
   override _write(bytes: Uint8Array, _: string, done: Done): void {
+    if (this._detour) return super._write(bytes, "", done);
     if (!this.#session) return done(codedError("ERR_SOCKET_CLOSED", "Socket is closed"));
     if (this.secureConnecting) return void (this.#held = () => this._write(bytes, "", done));
     const part = bytes.subarray(0, PART_BYTES);
     this._timer?.refresh();
-    this.bytesWritten += part.length;
+    this._bytesDispatched += part.length;
     try {
       this.#transport.write(this.#session.send(part), (error) => (error || bytes.length <= PART_BYTES ? done(error) : this._write(bytes.subarray(PART_BYTES), "", done)));
     } catch (error) {

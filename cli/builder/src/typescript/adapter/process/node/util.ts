@@ -3,6 +3,7 @@
 import upstream from "#std/util/index.js";
 import * as legacy from "unenv/node/internal/util/legacy-types";
 import { errno } from "unenv/node/internal/os/constants";
+import { isProxy } from "../../node/is-proxy.ts";
 import { format, formatWithOptions, inspect } from "../../runtime/inspect.ts";
 import { framesOf } from "../../runtime/stack.ts";
 import { pathOf } from "../catalogue.ts";
@@ -46,6 +47,7 @@ export default {
   getSystemErrorName: (number: number) => Object.entries(errno).find(([, value]) => value === -number)?.[0] ?? `Unknown system error ${number}`,
   types: {
     ...upstream.types,
+    isProxy,
     isExternal: () => false,
     isKeyObject: (value: unknown) => value instanceof (require("node:crypto") as typeof import("node:crypto")).KeyObject,
     isCryptoKey: (value: unknown) => value instanceof CryptoKey,
