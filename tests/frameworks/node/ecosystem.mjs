@@ -100,3 +100,10 @@ test("SQLite's drivers treat the replicated database like a file", async () => {
   assert.equal((await read("scripts/../data.db")).stdout, "[ 'fish', 'kept' ]\n");
   assert.match((await read("other.db")).stderr, /add "other.db" = "db2" to sqlite-files/);
 });
+
+test("pino's transports write, and PDF.js reads a document", async () => {
+  const [actual, expected] = await Promise.all([run(binary, ["app", "run", "--", "scripts/packages.js"]), run(process.execPath, ["scripts/packages.js"])]);
+  const results = ({ stdout }) => stdout.split("\n").filter((line) => line.startsWith("result"));
+  assert.deepEqual([actual.code, results(actual)], [0, results(expected)], actual.stderr + expected.stderr);
+  assert.equal(results(actual).length, 2);
+});

@@ -52,7 +52,12 @@ module.exports = {
   async webStreams() {
     const rest = ReadableStream.from(["a", "b"]);
     await rest.values({ preventCancel: true }).return();
-    return [await text(ReadableStream.from(["\ud83d", "\ude00"]).pipeThrough(new TextEncoderStream())), await text(rest)];
+    return [await text(ReadableStream.from(["\ud83d", "\ude00"]).pipeThrough(new TextEncoderStream())), await text(rest), new WritableStream().getWriter() instanceof WritableStreamDefaultWriter, TransformStreamDefaultController.name];
+  },
+  evaluatedPatterns() {
+    const code = String.raw`[/^\p{Lu}[a\p{Ll}/]+$/u.test("Ëa/ë"), [/\P{Ll}/u][0].test("ë"), "\\p{Lu}", typeof code].join()`;
+    // oxlint-disable-next-line no-eval
+    return [eval(code), vm.runInNewContext(code)];
   },
   hiddenImport: async () => (await new Function("name", "return import(name)")("node:path")).sep,
 };

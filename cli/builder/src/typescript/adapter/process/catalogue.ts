@@ -4,6 +4,7 @@ import { existsSync, readFileSync } from "node:fs";
 import type { Descriptor } from "wasi:filesystem/types@0.2.12";
 import { at } from "../node/fs/mounts.ts";
 import type { Member } from "./command.ts";
+import { expandLiterals } from "./patterns.ts";
 import { type Description, type Factory, libraries, lineTables, NO_IMPORTS, type Patch, type Target } from "./positions.ts";
 
 /** What commands and computed imports can refer to. */
@@ -95,6 +96,11 @@ function isJsonFile(id: string): boolean {
 
 export function describe(id: string): Description | undefined {
   return libraries.get(id) ?? (isPackage(id) ? packages : project).index.modules[id] ?? (isJsonFile(id) ? NO_IMPORTS : undefined);
+}
+
+/** For code that the build has not compiled. */
+export function withProperties(code: string): string {
+  return code.includes("\\p{") || code.includes("\\P{") ? expandLiterals(code, names().classes) : code;
 }
 
 /** Stack traces show the name. */

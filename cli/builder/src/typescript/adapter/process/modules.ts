@@ -4,7 +4,7 @@ import { resolve } from "node:path";
 import { codedError } from "../node/http-message.ts";
 import { missing } from "../node/missing.ts";
 import { needHost } from "../runtime/snapshot.ts";
-import { describe, factoryOf, findByPath, findInPackages, names, pathOf } from "./catalogue.ts";
+import { describe, factoryOf, findByPath, findInPackages, names, pathOf, withProperties } from "./catalogue.ts";
 import { copyExport, createNamespace, defineGetter, defineValue, fillNamespace, type Namespace } from "./namespace.ts";
 import { expandPattern } from "./patterns.ts";
 import { type Description, NO_IMPORTS, type Target } from "./positions.ts";
@@ -224,6 +224,11 @@ export class Module {
   pattern(source: unknown, flags: unknown): unknown[] {
     const needsTables = typeof source === "string" && (source.includes("\\p{") || source.includes("\\P{")) && /[uv]/.test(String(flags ?? ""));
     return [needsTables ? expandPattern(source, names().classes, String(flags).includes("v")) : source, flags];
+  }
+
+  /** The argument for `eval`. */
+  code(given: unknown): unknown {
+    return typeof given === "string" ? withProperties(given) : given;
   }
 
   get meta(): object {

@@ -6,7 +6,7 @@ const ZONES = new Map(Object.entries({ z: 0, ut: 0, utc: 0, gmt: 0, edt: -4, est
 const ISO_DATE = /^(\d{4}|[+-]\d{6})(?!\d)(?:-(0[1-9]|1[0-2])(?!\d)(?:-(0[1-9]|[12]\d|3[01])(?!\d))?)?/;
 const ISO_TIME = /^t(?!24.*\.0*[1-9])([01]\d|2[0-4]):([0-5]\d)(?::([0-5]\d)(?:\.(\d+))?)?(?:z|([+-])([01]\d|2[0-3]):?([0-5]\d))?$/;
 /** A number, a word or another character. Everything from `A` upwards counts as a letter. */
-const TOKEN = /\d+|[^\s\0-@]+|[^]/g;
+const TOKEN = /\d+|(?:(?!\s)[A-\uffff])+|[^]/g;
 const [DATE_PARTS, TIME_PARTS] = [3, 4];
 const { UTC } = Date;
 
@@ -129,7 +129,7 @@ export function parseDate(given: string): number {
   const [start = "", ...parts] = ISO_DATE.exec(text) ?? [];
   const [rest, date] = [text.slice(start.length), parts.filter(Boolean).map(Number)];
   if (Object.is(date[0], -0)) return NaN;
-  if (start && (rest === "" || /^t(?![^\s\0-@])/.test(rest))) {
+  if (start && (rest === "" || /^t(?!(?!\s)[A-\uffff])/.test(rest))) {
     const [isValid, hour, minute, second = 0, fraction = "", sign, hours = 0, minutes = 0] = ISO_TIME.exec(rest || "t00:00") ?? [];
     const zone = { sign: sign === "-" ? -1 : 1, hours: Number(hours), minutes: Number(minutes) };
     return isValid ? timeOf(date, { date, time: [...[hour, minute, second].map(Number), millisecondsOf(fraction)], zone }) : NaN;

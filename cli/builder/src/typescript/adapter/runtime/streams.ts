@@ -77,3 +77,19 @@ Object.assign(ReadableStream, {
     return new ReadableStream({ pull, cancel: async () => void (await items.return()) }, { highWaterMark: 0 });
   },
 });
+
+function controllerOf(Stream: new (source: { start: (controller: object) => void }) => object): object {
+  let found = {};
+  void new Stream({ start: (controller) => void (found = controller) });
+  return found;
+}
+
+// The engine has these classes, but no globals for them.
+for (const [name, sample] of Object.entries({
+  WritableStreamDefaultWriter: () => new WritableStream().getWriter(),
+  WritableStreamDefaultController: () => controllerOf(WritableStream),
+  TransformStreamDefaultController: () => controllerOf(TransformStream),
+})) {
+  const set = (value: unknown): unknown => (Object.defineProperty(globalThis, name, { value, writable: true, configurable: true }), value);
+  Object.defineProperty(globalThis, name, { get: () => set(sample().constructor), set, configurable: true });
+}

@@ -128,6 +128,8 @@ export async function compile(path, source, isDeclaredModule, tools) {
     else edits.push([start, end, regex ? expandProperties(regex, tools.rewritePattern) : "$euston.meta"]);
   }
   for (const { arguments: [first, last] } of found.patternCalls) edits.push([first.start, first.start, "...$euston.pattern("], [last.end, last.end, ")"]);
+  // The edits lie outside the argument, so that they enclose others.
+  for (const { callee, end } of found.evaluated) edits.push([callee.start, callee.end, "eval($euston.code"], [end - 1, end, "))"]);
   for (const { start, end } of found.importFunctions) edits.push([start, end, "(name=>$euston.import(name))"]);
 
   const ordered = keepingLines(text, edits);

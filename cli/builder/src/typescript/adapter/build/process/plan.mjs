@@ -8,7 +8,7 @@ import { dependenciesOf } from "../packages/workspace.mjs";
 import { BuildError, say, warn } from "../report.mjs";
 import { packageSettings } from "../settings.mjs";
 import { INTERFACE, isOwn, LOADERS } from "../sources.mjs";
-import { computedImports, packageDirectory } from "./computed.mjs";
+import { computedImports, indirectImports, packageDirectory } from "./computed.mjs";
 import { isFile } from "./graph.mjs";
 import { packageVariables } from "./variables.mjs";
 
@@ -150,7 +150,7 @@ export async function plan(graph, entry, layout, commands) {
   const certain = await graph.reach([entry, ...named]);
   check(graph, certain);
   /** As after `npm install --omit=dev`. @param {{ specifier: string, target: string }} edge @param {string} importer */
-  const isAvailable = ({ specifier, target }, importer) => isSmall(target) && !graph.server?.isTool(target) && !BUILD_TOOLS.test(specifier) && !(isOwn(importer) && packageName(specifier) in devDependencies && !installed.includes(packageName(specifier)));
+  const isAvailable = ({ specifier, target }, importer) => (isSmall(target) || indirectImports(importer).includes(specifier)) && !graph.server?.isTool(target) && !BUILD_TOOLS.test(specifier) && !(isOwn(importer) && packageName(specifier) in devDependencies && !installed.includes(packageName(specifier)));
   const used = new Set([...certain, ...served, ...(await graph.reach(ownScripts.filter((path) => isSmall(path) && !graph.listing.optional.has(path)), isAvailable))]);
   for (const path of used) {
     if (!graph.unit(path).computed) continue;

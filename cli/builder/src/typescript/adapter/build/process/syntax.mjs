@@ -70,6 +70,8 @@ export function analyse(program) {
     patternCalls: [],
     /** `new Function("name", "return import(name)")`, which hides the import from a compiler. @type {Node[]} */
     importFunctions: [],
+    /** The calls of `eval` with a computed argument. @type {Node[]} */
+    evaluated: [],
     hasComputedImport: false,
     hasDecorator: false,
     depth: 0,
@@ -101,6 +103,7 @@ export function analyse(program) {
       found.imports.push({ specifier, kind, start, isEager: isEager && kind !== "dynamic-import" && !node.callee?.property, isInTry: ancestors.some((one) => one.type === "TryStatement") });
     }
     if (specifier === undefined && (isRequire || type === "ImportExpression")) found.hasComputedImport = true;
+    if (node.callee?.name === "eval" && node.callee.start === start && !node.optional && node.arguments.length === 1 && literalText(node.arguments[0]) === undefined) found.evaluated.push(node);
     if (isImportFunction(node)) found.hasComputedImport = found.importFunctions.push(node) > 0;
     if (specifier !== undefined && isRequire && node.callee.property) found.located.push(specifier);
     const text = type === "TemplateElement" ? node.value.cooked : node.value;

@@ -3,7 +3,7 @@
 import { invalidArgType } from "#std/errors/core.js";
 import { validateBoolean, validateObject, validateString, validateStringArray } from "#std/internal/validation.js";
 import { missingMembers, notSupported } from "../../node/missing.ts";
-import { evaluateScript, withName } from "../catalogue.ts";
+import { evaluateScript, withName, withProperties } from "../catalogue.ts";
 import { Context } from "../vm/context.ts";
 
 type Settings = { filename?: string; parsingContext?: object; codeGeneration?: { strings?: boolean }; contextCodeGeneration?: { strings?: boolean }; [name: string]: unknown };
@@ -50,14 +50,14 @@ function newContext(object?: object, options?: Options): object {
   return createContext(object, { codeGeneration: settingsOf(options).contextCodeGeneration });
 }
 
-const runInThisContext = (code: string, options?: Options): unknown => evaluateScript(`${code}`, nameOf(options));
-const runInContext = (code: string, object: object, options?: Options): unknown => contextOf(object).run(withName(`${code}`, nameOf(options)));
+const runInThisContext = (code: string, options?: Options): unknown => evaluateScript(withProperties(`${code}`), nameOf(options));
+const runInContext = (code: string, object: object, options?: Options): unknown => contextOf(object).run(withName(withProperties(`${code}`), nameOf(options)));
 const runInNewContext = (code: string, object?: object, options?: Options): unknown => runInContext(code, newContext(object, options), options);
 
 function compileFunction(code: string, parameters: string[] = [], options?: Settings): unknown {
   validateString(code, "code");
   validateStringArray(parameters, "params");
-  const [{ parsingContext }, compiled] = [settingsOf(options), new Function(...parameters, code)];
+  const [{ parsingContext }, compiled] = [settingsOf(options), new Function(...parameters, withProperties(code))];
   return parsingContext ? runInContext(`(${compiled})`, parsingContext, options) : compiled;
 }
 
