@@ -11,7 +11,7 @@ tools=$(CDPATH='' cd -- "$1" && pwd)
 export PATH="$tools/node-servers/bin:$PATH" npm_config_cache="$tools/frameworks/typescript/npm" npm_config_ignore_scripts=true
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-for project in "$here/clients" "$here/ecosystem" "$here/servers/next" "$here/servers/react-router"; do
+for project in "$here/clients" "$here/ecosystem" "$here/servers/next" "$here/servers/next-15" "$here/servers/nuxt" "$here/servers/react-router"; do
     cp -R "$project" "$work/project"
     (cd "$work/project" && node "$here/../../../cli/builder/src/typescript/adapter/install.mjs")
     rm -rf "$work/project"

@@ -1,0 +1,1 @@
+export default defineEventHandler((event) => ({ text: `Hello, ${getQuery(event).name}` }));
