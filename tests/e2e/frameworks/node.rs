@@ -91,8 +91,8 @@ fn a_pod_behaves_like_the_native_process() {
     drive_after(compare, &project, &drivers, &env);
 }
 
-/// Deploys one of `servers/`, which all have the same routes.
-fn check_server(project: &Project, cluster: &Cluster, name: &str) {
+/// Deploys one of `servers/`, which all have the same routes. Returns its URL.
+fn check_server(project: &Project, cluster: &Cluster, name: &str) -> String {
     let app = project.deploy(cluster, &["--name", name]);
     let origin = match name {
         "sveltekit" => format!("-Horigin: {}", app.url.replace("http:", "https:")),
@@ -107,6 +107,7 @@ fn check_server(project: &Project, cluster: &Cluster, name: &str) {
         ("/server/index.js", &[], 404, ""),
         ("/server/entry.mjs", &[], 404, ""),
     ]);
+    app.url.clone()
 }
 
 /// They share a cluster, which compiles the engine once.
@@ -194,9 +195,30 @@ mod nightly {
         }
     }
 
+    fn check_next(name: &str) {
+        let Some(project) = with_node_24(&format!("servers/{name}")) else {
+            return;
+        };
+        let cluster = Cluster::start(&[]);
+        let url = check_server(&project, &cluster, name);
+        let mut node = project.command("node");
+        node.arg(in_repository("tests/frameworks/node/actions.mjs"));
+        succeed(node.arg(binary()).arg(url));
+    }
+
     #[test]
     fn the_server_of_next_runs() {
-        check_alone("next");
+        check_next("next");
+    }
+
+    #[test]
+    fn the_server_of_next_15_runs_with_its_edge_runtime() {
+        check_next("next-15");
+    }
+
+    #[test]
+    fn the_server_of_nuxt_runs() {
+        check_alone("nuxt");
     }
 
     #[test]
