@@ -142,6 +142,11 @@ test("a process may import WebSockets, and a package's native dependency may fal
   assert.match(said, /^packages import .*them: native code \(fast\)\n$/);
 });
 
+test("the image has what an alias of require.resolve can find", async (context) => {
+  const { shared } = await planOf(context, { "app.js": 'const find = require.resolve; find("a/style")', "node_modules/a/style.js": "", "node_modules/a/unused.js": "" });
+  assert.deepEqual(shared, ["node_modules/a/style.js"]);
+});
+
 test("a bundled server's image has the project's copy of the framework only for a command", async (context) => {
   const entry = ".next/standalone/server.js";
   const files = {

@@ -104,6 +104,8 @@ export function analyse(program) {
     }
     if (specifier === undefined && (isRequire || type === "ImportExpression")) found.hasComputedImport = true;
     if (node.callee?.name === "eval" && node.callee.start === start && !node.optional && node.arguments.length === 1 && literalText(node.arguments[0]) === undefined) found.evaluated.push(node);
+    // An alias of it may get any of the file's strings.
+    if (node.object?.name === "require" && node.property.name === "resolve" && key !== "callee" && key !== "object" && key !== "argument") found.hasComputedImport = true;
     if (isImportFunction(node)) found.hasComputedImport = found.importFunctions.push(node) > 0;
     if (specifier !== undefined && isRequire && node.callee.property) found.located.push(specifier);
     const text = type === "TemplateElement" ? node.value.cooked : node.value;
