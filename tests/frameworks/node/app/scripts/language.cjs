@@ -54,6 +54,11 @@ module.exports = {
     await rest.values({ preventCancel: true }).return();
     return [await text(ReadableStream.from(["\ud83d", "\ude00"]).pipeThrough(new TextEncoderStream())), await text(rest), new WritableStream().getWriter() instanceof WritableStreamDefaultWriter, TransformStreamDefaultController.name];
   },
+  async byteStreams() {
+    const { isDisturbed } = require("node:stream");
+    const branches = new ReadableStream({ type: "bytes", start: (queue) => (queue.enqueue(new TextEncoder().encode("ab")), queue.close()) }).tee();
+    return [isDisturbed(branches[0]), await Promise.all(branches.map((branch) => text(branch))), isDisturbed(branches[0])];
+  },
   evaluatedPatterns() {
     const code = String.raw`[/^\p{Lu}[a\p{Ll}/]+$/u.test("Ëa/ë"), [/\P{Ll}/u][0].test("ë"), "\\p{Lu}", typeof code].join()`;
     // oxlint-disable-next-line no-eval

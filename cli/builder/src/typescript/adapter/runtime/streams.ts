@@ -93,3 +93,21 @@ for (const [name, sample] of Object.entries({
   const set = (value: unknown): unknown => (Object.defineProperty(globalThis, name, { value, writable: true, configurable: true }), value);
   Object.defineProperty(globalThis, name, { get: () => set(sample().constructor), set, configurable: true });
 }
+
+/** A stream of the same chunks that is no byte stream. A reader may detach a chunk's buffer, so each is a copy. */
+function copyOf(source: ReadableStream<Uint8Array>): ReadableStream<Uint8Array> {
+  const reader = source.getReader();
+  const pull = (controller: ReadableStreamDefaultController): Promise<void> => reader.read().then(({ done, value }) => (done ? controller.close() : controller.enqueue(value.slice())));
+  return new ReadableStream({ pull, cancel: (reason) => reader.cancel(reason) }, { highWaterMark: 0 });
+}
+
+const engineTee = ReadableStream.prototype.tee;
+ReadableStream.prototype.tee = function tee(this: ReadableStream): [ReadableStream, ReadableStream] {
+  try {
+    return engineTee.call(this);
+  } catch (error) {
+    if (!String(error).includes("byte streams")) throw error;
+    const [first, second] = engineTee.call(copyOf(this));
+    return [copyOf(first), copyOf(second)];
+  }
+};
