@@ -67,7 +67,7 @@ fn next(tree: &Tree, package: &Package<'_>, files: &Files<'_>) -> Generated {
         kind: "Next.js",
         entry: join(&join(&root, inner), "server.js"),
         warnings: vec![
-            "next: its edge runtime and its image optimisation do not run; use proxy.ts instead of middleware.ts, and set `images.unoptimized`".to_owned(),
+            "next: its image optimisation does not run; set `images.unoptimized`".to_owned(),
         ],
         ..Generated::default()
     }
