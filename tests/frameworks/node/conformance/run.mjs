@@ -37,9 +37,10 @@ function copy(path) {
   if (existsSync(join(source, "test", path))) cpSync(join(source, "test", path), join(project, "test", path), { recursive: true });
 }
 
-/** @param {string} module @param {string} text */
-function isInScope(module, text) {
-  if (OUT_OF_SCOPE.test(text)) return false;
+/** @param {string} module @param {string} name @param {string} text */
+function isInScope(module, name, text) {
+  // Such a path is that of a Unix socket.
+  if (OUT_OF_SCOPE.test(text) || /^test-net-.*-path/.test(name)) return false;
   if (/^(http|net)/.test(module)) return !MISSING_IN_NETWORK.test(text) && !(CONNECTS.test(text) && OTHER_HOST.test(text));
   // A test of the network could reach other hosts.
   return !SERVES.test(text) && !(/^(dns|tls)/.test(module) && CONNECTS.test(text));
@@ -48,7 +49,7 @@ function isInScope(module, text) {
 const tests = readdirSync(join(source, "test/parallel")).flatMap((name) => {
   const module = name.endsWith(".js") && !name.startsWith("test-http2") && modules.find((one) => name.startsWith(`test-${one}`));
   const text = module ? readFileSync(join(source, "test/parallel", name), "utf8") : "";
-  return module ? [{ module, path: `test/parallel/${name}`, text, outcome: isInScope(module, text) ? "" : "skipped" }] : [];
+  return module ? [{ module, path: `test/parallel/${name}`, text, outcome: isInScope(module, name, text) ? "" : "skipped" }] : [];
 });
 const chosen = tests.filter(({ outcome }) => !outcome);
 

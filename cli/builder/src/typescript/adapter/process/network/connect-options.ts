@@ -1,16 +1,19 @@
 // The arguments of `net.connect` and `listen`.
 
-import { invalidArgType, missingArgs } from "#std/errors/core.js";
-import { validateBoolean, validateFunction, validateString } from "#std/internal/validation.js";
+import { invalidArgType, invalidArgValue, missingArgs } from "#std/errors/core.js";
+import { validateBoolean, validateFunction, validateInteger, validateNumber, validateString } from "#std/internal/validation.js";
 import type { BlockList } from "node:net";
 import { coded } from "../../node/http/errors.ts";
 import { inspect } from "../../runtime/inspect.ts";
 import type dns from "../node/dns.ts";
+import { isIP } from "./addresses.ts";
 
 export interface Options {
   host?: string;
   port?: number | string;
   family?: number;
+  localAddress?: string;
+  localPort?: number;
   lookup?: typeof dns.lookup;
   timeout?: number;
   allowHalfOpen?: boolean;
@@ -21,7 +24,9 @@ export interface Options {
   [other: string]: unknown;
 }
 
-const UNSUPPORTED_OPTIONS = ["path", "fd", "localAddress", "localPort", "onread"];
+const UNSUPPORTED_OPTIONS = ["path", "fd", "onread"];
+/** ADDRCONFIG, ALL and V4MAPPED of `node:dns`. */
+const LOOKUP_HINTS = 32 | 16 | 8;
 
 /** Options, or a port and a host, or both; then a listener. */
 export function connectArguments(args: unknown[]): [Options, (() => void) | undefined] {
@@ -39,7 +44,7 @@ export function checkPort(port: unknown, name = "Port"): number {
 
 /** Returns the port. */
 export function checkConnect(options: Options): number {
-  const { port, host, lookup, autoSelectFamily } = options;
+  const { port, host, lookup, hints, localAddress, localPort, autoSelectFamily, autoSelectFamilyAttemptTimeout: attemptTimeout } = options;
   const unsupported = UNSUPPORTED_OPTIONS.find((name) => options[name]);
   if (unsupported) throw coded(Error, "ENOTSUP", `the socket option ${unsupported} is not supported`);
   if (port === undefined) throw missingArgs(["options", "port", "path"]);
@@ -47,5 +52,9 @@ export function checkConnect(options: Options): number {
   if (host) validateString(host, "options.host");
   if (lookup !== undefined && lookup !== null) validateFunction(lookup, "options.lookup");
   if (autoSelectFamily !== undefined && autoSelectFamily !== null) validateBoolean(autoSelectFamily, "options.autoSelectFamily");
+  if (attemptTimeout !== undefined && attemptTimeout !== null) validateInteger(attemptTimeout, "options.autoSelectFamilyAttemptTimeout", 1);
+  if (Number(hints) & ~LOOKUP_HINTS) throw invalidArgValue("hints", hints);
+  if (localAddress && !isIP(localAddress)) throw coded(TypeError, "ERR_INVALID_IP_ADDRESS", `Invalid IP address: ${localAddress}`);
+  if (localPort) validateNumber(localPort, "options.localPort");
   return checkPort(port);
 }

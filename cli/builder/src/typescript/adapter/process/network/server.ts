@@ -115,6 +115,12 @@ export class Server extends EventEmitter {
     if (this.listening) await new Promise((resume) => this.close(resume));
   }
 
+  /** With `captureRejections`, this gets the failure of an asynchronous listener. */
+  [Symbol.for("nodejs.rejection")](error: Error, event: string, socket: Socket): void {
+    if (event === "connection") socket.destroy(error);
+    else this.emit("error", error);
+  }
+
   getConnections(callback: (error: null, count: number) => void): this {
     return nextTick(callback, null, this._connections), this;
   }

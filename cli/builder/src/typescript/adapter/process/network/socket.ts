@@ -63,7 +63,9 @@ export class Socket extends Duplex {
 
   constructor(options: Options = {}) {
     super(streamOptions(options));
-    if (options.signal) process.nextTick(addAbortSignal, options.signal, this);
+    // A subclass is not yet ready to be destroyed.
+    if (options.signal?.aborted) nextTick(addAbortSignal, options.signal, this);
+    else if (options.signal) addAbortSignal(options.signal, this);
     if (options.keepAlive) this.#keepAlive = [true, options.keepAliveInitialDelay ?? 0];
   }
 
@@ -121,7 +123,7 @@ export class Socket extends Duplex {
       if (detour) return detour;
       try {
         if (options.blockList?.check(address, isIP(address) === 6 ? "ipv6" : "ipv4")) throw codedError("ERR_IP_BLOCKED", `IP(${address}) is blocked by net.BlockList`);
-        const local = await connection.open(address, actualPort(address, port), this.#source(this.#receive), this.#source(this.#flush));
+        const local = await connection.open(address, actualPort(address, port), this.#source(this.#receive), this.#source(this.#flush), options);
         return void this.#describe(local, { address, port, family: `IPv${isIP(address)}` });
       } catch (error) {
         failure ??= error;

@@ -60,7 +60,7 @@ function systemError(error: unknown, syscall: string, details: object = {}): unk
   const reason = reasonOf(error);
   if (!reason) return error;
   (error as { payload: { val?: Disposable } }).payload.val?.[Symbol.dispose]();
-  const code = CODES[reason] ?? "EIO";
+  const code = syscall === "getaddrinfo" && reason === "invalid-argument" ? "ENOTFOUND" : (CODES[reason] ?? "EIO");
   const meaning = code === "EADDRINUSE" ? ": address already in use" : "";
   return Object.assign(new Error(`${syscall} ${code}${meaning} ${Object.values(details).join(":")}`.trim()), { errno: -NUMBERS[code], code, syscall }, details);
 }
@@ -73,6 +73,12 @@ function toSocketAddress(address: string, port: number): IpSocketAddress {
 
 function describe({ tag, val }: IpSocketAddress): AddressInfo {
   return { address: formatAddress(val.address), family: tag === "ipv4" ? "IPv4" : "IPv6", port: val.port };
+}
+
+/** The node completes this, and listening, at once. */
+function bind(socket: TcpSocket, local: IpSocketAddress): void {
+  socket.startBind((network ??= instanceNetwork()), local);
+  socket.finishBind();
 }
 
 /** Repeats an operation while it would block. */
@@ -119,11 +125,12 @@ export class TcpConnection {
   #streams: { input: InputStream; output: OutputStream; readable: Watch; writable: Watch } | undefined;
 
   /** Returns the local address. Never settles if the connection is closed meanwhile. */
-  async open(address: string, port: number, readable: Source, writable: Source): Promise<AddressInfo> {
+  async open(address: string, port: number, readable: Source, writable: Source, { localAddress, localPort }: { localAddress?: string; localPort?: number }): Promise<AddressInfo> {
     needSockets();
     try {
       const target = toSocketAddress(address, port);
       const socket = (this.#socket = createTcpSocket(target.tag));
+      if (localAddress || localPort) bind(socket, toSocketAddress(localAddress || (target.tag === "ipv4" ? "0.0.0.0" : "::"), localPort ?? 0));
       socket.startConnect((network ??= instanceNetwork()), target);
       return await whenDone(socket.subscribe(), () => this.adopt([socket, ...socket.finishConnect()], readable, writable), this.#watches);
     } catch (error) {
@@ -212,9 +219,7 @@ export class TcpListener {
     try {
       const local = toSocketAddress(address, port);
       const socket = (this.#socket = createTcpSocket(local.tag));
-      // The node completes both steps at once.
-      socket.startBind((network ??= instanceNetwork()), local);
-      socket.finishBind();
+      bind(socket, local);
       socket.setListenBacklogSize(BACKLOG);
       socket.startListen();
       socket.finishListen();
