@@ -1,4 +1,4 @@
-// Compares cryptography, password hashes, Intl and WebAssembly in a deployed copy of compiled/ with Node.js.
+// Compares cryptography, password hashes, Intl, WebAssembly and compression in a deployed copy of compiled/ with Node.js.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ const KNOWN = [/^plural es-MX .*ordinal/];
 Object.assign(NATIVE_ENV, { TZ: "Europe/Berlin", LC_ALL: "C" });
 const native = await startNative();
 
-for (const suite of ["cryptography", "passwords", "numbers", "dates", "text", "localTime", "wasm"]) {
+for (const suite of ["cryptography", "passwords", "numbers", "dates", "text", "localTime", "wasm", "compression"]) {
   test(suite, async () => {
     const [actual, expected] = await Promise.all([pod, native].map((url) => json(`${url}/${suite}`)));
     const outcome = (result) => JSON.stringify(result?.error ?? result);
@@ -30,6 +30,10 @@ test("missing data is an error that names it", async () => {
 test("a missing feature of WebAssembly is an error that names it", async () => {
   const { simd } = await json(`${pod}/withoutSimd`);
   assert.match(`${simd.error}: ${simd.message}`, /^CompileError: .*SIMD/);
+});
+
+test("Zstandard and the web stream for Brotli restore their input", async () => {
+  assert.deepEqual(await json(`${pod}/newFormats`), { zstd: true, brotli: true });
 });
 
 test("a minified bcryptjs runs the compiled code, which reports no progress in between", async () => {

@@ -5,8 +5,9 @@ import * as crypto from "./crypto.js";
 import * as intl from "./intl.js";
 import * as passwords from "./passwords.js";
 import * as wasm from "./wasm.js";
+import * as zlib from "./zlib.js";
 
-const suites = { ...crypto, ...intl, ...passwords, ...wasm };
+const suites = { ...crypto, ...intl, ...passwords, ...wasm, ...zlib };
 
 const server = createServer(async ({ url }, response) => {
   const results = {};

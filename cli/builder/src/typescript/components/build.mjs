@@ -12,10 +12,12 @@ import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { brotliCompressSync, brotliDecompressSync } from "node:zlib";
 
-/** The bytes depend on the compiler, and on its host, which is x86-64 Linux. */
+/** The bytes depend on the compilers, and on their host, which is x86-64 Linux. */
 const RUST = "1.95.0";
+/** For Zstandard. This is the package `clang` of Debian 12. */
+const CLANG = "14.0.6";
 const TARGET = "wasm32-wasip2";
-const NAMES = ["crypto", "unicode"];
+const NAMES = ["compression", "crypto", "unicode"];
 const OUTPUT = "../adapter/components";
 
 process.chdir(import.meta.dirname);
@@ -30,10 +32,11 @@ function run([program, ...args], variables) {
 function fingerprint() {
   const sources = readdirSync(".", { recursive: true, encoding: "utf8" }).filter((path) => /\.(rs|toml|lock)$/.test(path) && !path.startsWith("target"));
   const files = [...sources.sort(), join(OUTPUT, "components.wit"), ...NAMES.map(packed)];
-  return `${files.reduce((hash, path) => hash.update(readFileSync(path)), createHash("sha256").update(RUST)).digest("hex")}\n`;
+  return `${files.reduce((hash, path) => hash.update(readFileSync(path)), createHash("sha256").update(RUST + CLANG)).digest("hex")}\n`;
 }
 
 function compile() {
+  assert.equal(run(["clang", "-dumpversion"]).trim(), CLANG, `the components need clang ${CLANG} in PATH`);
   if (!run(["rustc", "--version"]).startsWith(`rustc ${RUST} `)) {
     run(["rustup", "toolchain", "install", RUST, "--profile", "minimal", "--component", "clippy", "--target", TARGET]);
     process.env.RUSTUP_TOOLCHAIN = RUST;
@@ -44,8 +47,10 @@ function compile() {
   const commit = /commit-hash: (\w+)/.exec(run(["rustc", "-vV"]))?.[1];
   const flags = [`--remap-path-prefix=${registry}=crates`, `--remap-path-prefix=${library}=/rustc/${commit}`, "-Clink-arg=-zstack-size=262144", "-Dwarnings"];
   const directory = resolve("../../../../../target/components");
+  // That clang does not know WASI 0.2, and the C code calls no system function.
+  const variables = { CARGO_ENCODED_RUSTFLAGS: flags.join("\x1f"), CC_wasm32_wasip2: "clang", CFLAGS_wasm32_wasip2: `--target=wasm32-unknown-unknown -mbulk-memory -DNDEBUG -ffile-prefix-map=${registry}=crates` };
   for (const command of ["clippy", "build"]) {
-    run(["cargo", command, "--locked", "--release", `--target=${TARGET}`, `--target-dir=${directory}`], { CARGO_ENCODED_RUSTFLAGS: flags.join("\x1f") });
+    run(["cargo", command, "--locked", "--release", `--target=${TARGET}`, `--target-dir=${directory}`], variables);
   }
   return new Map(NAMES.map((name) => [name, readFileSync(join(directory, TARGET, "release", `${name}.wasm`))]));
 }

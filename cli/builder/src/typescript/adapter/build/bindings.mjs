@@ -5,6 +5,9 @@ const OVERRIDES = `
 // The engine aborts on a negative argument. The host reads the same bits as signed.
 function toInt64(value) { return BigInt.asUintN(64, BigInt(value)); }
 
+// The engine misreads an argument of 2 ** 31 or more. The callee reads the same bits as unsigned.
+function toUint32(value) { return value | 0; }
+
 // The generated version counts the bytes in an interpreted loop.
 function _utf8AllocateAndEncode(text) {
   if (typeof text !== "string") throw new TypeError("expected a string, but got " + typeof text);

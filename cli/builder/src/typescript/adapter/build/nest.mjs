@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { brotliDecompressSync } from "node:zlib";
 import { ADAPTER } from "./install.mjs";
 
-const NAMES = ["crypto", "unicode"];
+const NAMES = ["compression", "crypto", "unicode"];
 /** What a build's result depends on, relative to the adapter. */
 export const COMPONENT_FILES = ["components/components.wit", ...NAMES.map((name) => `components/${name}.wasm.br`)];
 

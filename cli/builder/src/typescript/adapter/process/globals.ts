@@ -3,6 +3,7 @@
 import { AbortController, AbortSignal, acceptSignals } from "./abort.ts";
 import { defineGlobals } from "../runtime/globals.ts";
 import { standardInput } from "../node/fs/descriptors.ts";
+import { CompressionStream, DecompressionStream } from "../node/zlib/web.ts";
 import { noteUse } from "../runtime/snapshot.ts";
 import "./intl/methods.ts";
 import { createIntl } from "./intl/namespace.ts";
@@ -43,6 +44,8 @@ defineGlobals({
   AbortSignal,
   URL,
   URLSearchParams,
+  CompressionStream,
+  DecompressionStream,
   MessageChannel,
   MessagePort,
   WebAssembly,

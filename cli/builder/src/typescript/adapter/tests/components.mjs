@@ -17,6 +17,7 @@ export async function loadWith(contents, name) {
     const component = JSON.stringify(join(directory, `${name}.mjs`));
     const members = Object.keys((await import(JSON.parse(component)))[name]);
     const setup = (/** @type {import("esbuild").PluginBuild} */ bundler) => {
+      bundler.onResolve({ filter: /^#mode\// }, ({ path }) => ({ path: join(ADAPTER, path.replace("#mode", "handler")) }));
       bundler.onResolve({ filter: /^euston:components/ }, ({ path }) => ({ path, namespace: "component" }));
       bundler.onResolve({ filter: /^\//, namespace: "component" }, ({ path }) => ({ path, external: true }));
       bundler.onLoad({ filter: /^/, namespace: "component" }, () => ({ contents: `import { ${name} as all } from ${component}; export const { ${members} } = all;` }));
