@@ -4,6 +4,7 @@ const { once } = require("node:events");
 const fs = require("node:fs");
 const os = require("node:os");
 const path = require("node:path");
+const { text } = require("node:stream/consumers");
 const { pipeline } = require("node:stream/promises");
 
 const { promises } = fs;
@@ -32,9 +33,9 @@ module.exports = {
   async laterWrites() {
     const file = await promises.open("log", "w+");
     setTimeout(() => fs.appendFileSync("log", "later"), 1);
-    let text = "";
-    for (let tries = 0; !text && tries < 5000; tries++) text = await file.readFile("utf8");
-    return [text, await file.close()];
+    let content = "";
+    for (let tries = 0; !content && tries < 5000; tries++) content = await file.readFile("utf8");
+    return [content, await file.close()];
   },
   async links() {
     fs.mkdirSync("p/q", { recursive: true });
@@ -55,7 +56,7 @@ module.exports = {
     fs.writeFileSync("lines", "Zoë\r\n\nlast");
     const [file, other, lines] = [await promises.open("lines"), await promises.open("lines"), []];
     for await (const line of file.readLines()) lines.push(line);
-    return [lines, await new Response(other.readableWebStream()).text(), await other.close()];
+    return [lines, await text(other.readableWebStream()), await other.close()];
   },
   async watch() {
     fs.mkdirSync("w/inner", { recursive: true });
