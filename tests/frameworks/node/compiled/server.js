@@ -4,8 +4,10 @@ import { createServer } from "node:http";
 import * as crypto from "./crypto.js";
 import * as intl from "./intl.js";
 import * as passwords from "./passwords.js";
+import * as wasm from "./wasm.js";
+import * as zlib from "./zlib.js";
 
-const suites = { ...crypto, ...intl, ...passwords };
+const suites = { ...crypto, ...intl, ...passwords, ...wasm, ...zlib };
 
 const server = createServer(async ({ url }, response) => {
   const results = {};

@@ -3,6 +3,7 @@
 import { AbortController, AbortSignal, acceptSignals } from "./abort.ts";
 import { defineGlobals } from "../runtime/globals.ts";
 import { standardInput } from "../node/fs/descriptors.ts";
+import { CompressionStream, DecompressionStream } from "../node/zlib/web.ts";
 import { noteUse } from "../runtime/snapshot.ts";
 import "./intl/methods.ts";
 import { createIntl } from "./intl/namespace.ts";
@@ -17,6 +18,9 @@ import { settings } from "./settings.ts";
 import { readAllInput } from "./stdio.ts";
 import { type Callback, guarded, requireFunction } from "./tasks.ts";
 import { URL } from "./url.ts";
+import { WebAssembly } from "./wasm.ts";
+import { CloseEvent, MessageEvent } from "./websocket-events.ts";
+import { WebSocket } from "./websocket.ts";
 
 const resolved = Promise.resolve();
 
@@ -40,8 +44,14 @@ defineGlobals({
   AbortSignal,
   URL,
   URLSearchParams,
+  CompressionStream,
+  DecompressionStream,
   MessageChannel,
   MessagePort,
+  WebAssembly,
+  WebSocket,
+  CloseEvent,
+  MessageEvent,
   ...Object.fromEntries(Object.entries(hooks).filter(([name]) => /^performance/i.test(name))),
   console: globalConsole,
   queueMicrotask: (callback: Callback): void => (requireFunction(callback), void resolved.then(() => guarded(callback))),

@@ -3,12 +3,12 @@
 import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, extname, join, normalize, relative } from "node:path";
 import { manifestIn } from "../install.mjs";
-import { isNative, MISSING_MODULES, NATIVE_PASSWORDS, NEEDS_WEBSOCKETS, packageName, VIEW_ENGINES } from "../modules.mjs";
+import { isNative, MISSING_MODULES, NATIVE_PASSWORDS, packageName, VIEW_ENGINES } from "../modules.mjs";
 import { dependenciesOf } from "../packages/workspace.mjs";
 import { BuildError, say, warn } from "../report.mjs";
 import { packageSettings } from "../settings.mjs";
 import { INTERFACE, isOwn, LOADERS } from "../sources.mjs";
-import { computedImports, packageDirectory } from "./computed.mjs";
+import { computedImports, indirectImports, packageDirectory } from "./computed.mjs";
 import { isFile } from "./graph.mjs";
 import { packageVariables } from "./variables.mjs";
 
@@ -20,6 +20,8 @@ const OPTIONAL_BYTES_MAX = 2 << 20;
 /** Often listed in `dependencies`, but no server loads them by a computed name. */
 const BUILD_TOOLS = /^(astro|@astrojs\/.*|vite|nodemon|pm2|tailwindcss|typescript)$/;
 const BUILD_SETTINGS = /(^|\/)(astro|eslint|next|postcss|svelte|tailwind|vite|vitest|webpack)\.config\.\w+$/;
+/** Code that needs sockets without importing a module for them. */
+const USES_WEBSOCKETS = /\bnew WebSocket\(|\.(on|once|addListener)\(\s*["'`]upgrade["'`]/;
 
 /** @param {string} path */
 function isScript(path) {
@@ -78,7 +80,6 @@ function check(graph, paths) {
       const missing = members.find((name) => graph.units.get(target)?.exported?.includes(name) === false);
       if (missing) errors.push(`${path}:${line}: ${specifier} has no export named ${missing}`);
       if (isMissing(target)) warn(`${path}:${line}: the functions of ${specifier} fail in a sandbox`);
-      if (NEEDS_WEBSOCKETS.test(specifier)) warn(`${path}:${line}: the WebSocket connections of ${specifier} fail in a sandbox; use server-sent events`);
       if (target === "node:cluster") warn(`${path}:${line}: cluster.fork fails in a sandbox; set \`workers\` under [sandbox] in euston.toml`);
       if (!target.startsWith("!")) continue;
       // The program can catch the failure of a call.
@@ -128,15 +129,15 @@ function scriptsOf(one) {
 export async function plan(graph, entry, layout, commands) {
   const { words, running } = commandWords(layout, commands);
   const merged = (/** @type {string[]} */ ...lists) => Object.assign({}, ...running.flatMap(({ manifest }) => lists.map((list) => manifest[list])));
-  const installed = Object.keys(merged("dependencies", "optionalDependencies")).filter((name) => !BUILD_TOOLS.test(name));
+  const installed = Object.keys(merged("dependencies", "optionalDependencies")).filter((name) => !BUILD_TOOLS.test(name) && name !== graph.server?.framework);
   const devDependencies = merged("devDependencies");
   const importerOf = (/** @type {string} */ name) => join(running.findLast((one) => Object.hasOwn(dependenciesOf(one), name))?.directory ?? ".", "package.json");
   // The runtime treats these as `node`.
   for (const runner of ["tsx", "ts-node"]) words.delete(runner);
 
-  const allBins = [...installed, ...Object.keys(devDependencies)].flatMap((name) => binsOf(name, importerOf(name)).filter(([command, file]) => words.has(command) || (installed.includes(name) && isSmall(file))));
+  const allBins = [...installed, ...Object.keys(devDependencies), ...(graph.server ? [graph.server.framework] : [])].flatMap((name) => binsOf(name, importerOf(name)).filter(([command, file]) => words.has(command) || (installed.includes(name) && isSmall(file))));
   const bins = Object.fromEntries(allBins.filter(([, file]) => !graph.listing.whyRefused(file)));
-  const ownScripts = graph.listing.files.filter((path) => isScript(path) && !BUILD_SETTINGS.test(path));
+  const ownScripts = graph.listing.files.filter((path) => isScript(path) && !BUILD_SETTINGS.test(path) && !graph.server?.isForBrowsers(path));
   const named = [...words].flatMap((word) => (Object.hasOwn(bins, word) ? bins[word] : running.map(({ directory }) => join(directory, word)))).filter((path) => ownScripts.includes(path) || Object.values(bins).includes(path));
   // For `node -e`, `node -r` and imports by a computed name.
   const specifiers = [...installed, ...installed.map((name) => `${name}/package.json`), ...[...words, "dotenv/config"].filter((word) => installed.includes(packageName(word)))];
@@ -149,18 +150,20 @@ export async function plan(graph, entry, layout, commands) {
   const certain = await graph.reach([entry, ...named]);
   check(graph, certain);
   /** As after `npm install --omit=dev`. @param {{ specifier: string, target: string }} edge @param {string} importer */
-  const isAvailable = ({ specifier, target }, importer) => isSmall(target) && !BUILD_TOOLS.test(specifier) && !(isOwn(importer) && packageName(specifier) in devDependencies && !installed.includes(packageName(specifier)));
+  const isAvailable = ({ specifier, target }, importer) => (isSmall(target) || indirectImports(importer).includes(specifier)) && !graph.server?.isTool(target) && !BUILD_TOOLS.test(specifier) && !(isOwn(importer) && packageName(specifier) in devDependencies && !installed.includes(packageName(specifier)));
   const used = new Set([...certain, ...served, ...(await graph.reach(ownScripts.filter((path) => isSmall(path) && !graph.listing.optional.has(path)), isAvailable))]);
   for (const path of used) {
     if (!graph.unit(path).computed) continue;
     const found = await computedImports(graph, path);
     const available = found.names.filter(([specifier, target]) => isFile(target) && isAvailable({ specifier, target }, entry));
     for (const [specifier, target] of available) packages[specifier] ??= target;
-    for (const added of await graph.reach([...found.files.filter(isSmall), ...available.map(([, target]) => target)].filter((one) => !used.has(one)), isAvailable)) used.add(added);
+    for (const added of await graph.reach([...found.files.filter((one) => isSmall(one) && !graph.server?.isTool(one)), ...available.map(([, target]) => target)].filter((one) => !used.has(one)), isAvailable)) used.add(added);
   }
   listMissing(graph, [...used]);
   await graph.reach(Object.values(packages).filter(isFile).filter(isSmall), isAvailable);
-  const needsSockets = [...graph.units.values()].some((unit) => unit.needsSockets);
+  // A released project must not need a further capability.
+  const usesWebSockets = packageSettings().followsProject && certain.some((path) => isOwn(path) && USES_WEBSOCKETS.test(readFileSync(path, "utf8")));
+  const needsSockets = usesWebSockets || [...graph.units.values()].some((unit) => unit.needsSockets);
   const needsIntl = [...graph.units.values()].some((unit) => unit.needsIntl);
   await graph.reach(Object.values(bins), isAvailable);
 
@@ -170,11 +173,14 @@ export async function plan(graph, entry, layout, commands) {
   return {
     certain: [...new Set([...certain, ...served])],
     project: all.filter(isOwn),
-    snapshot: all.filter((path) => !isOwn(path) && isServed.has(path)),
+    /** The modules that the snapshot may have, nearest to the entry first. */
+    snapshot: served.filter((path) => !isOwn(path)),
+    /** Those of them that the project names. */
+    imported: [entry, ...served.filter(isOwn).flatMap((path) => graph.unit(path).imports.map(({ target }) => target))],
     shared: all.filter((path) => !isOwn(path) && !isServed.has(path)),
     preload: isOwn(entry) ? startupImports(graph, entry) : [],
     /** The directories of packages that may read their own files. */
-    readers: [...new Set([...all.flatMap((path) => (graph.unit(path).readsFiles && packageRoot(path)) || []), ...[...used].flatMap((path) => locatedPackages(graph, path))])],
+    readers: [...new Set([...all.flatMap((path) => (graph.unit(path).readsFiles && packageRoot(path)) || []), ...[...used].flatMap((path) => locatedPackages(graph, path))])].filter((root) => !graph.server?.isTool(`${root}/`) || certain.some((path) => path.startsWith(`${root}/`))),
     interfaces: [...new Set(all.flatMap((path) => graph.unit(path).imports.map(({ target }) => target)).filter((target) => INTERFACE.test(target)))].sort(),
     needsSockets,
     needsIntl,

@@ -2,7 +2,6 @@
 
 import { usesIntl } from "../intl/uses.mjs";
 import { hasUnicodeProperties } from "../sources.mjs";
-import { isBcryptLoop } from "./passwords.mjs";
 
 /** @typedef {any} Node A node of ESTree. */
 /** @typedef {"import-statement" | "require-call" | "dynamic-import"} ImportKind */
@@ -23,6 +22,11 @@ export function patternNames(node) {
 function literalText(node) {
   if (node?.type === "TemplateLiteral" && node.expressions.length === 0) return node.quasis[0].value.cooked;
   return typeof node?.value === "string" ? node.value : undefined;
+}
+
+/** @param {Node} node */
+function isImportFunction({ callee, arguments: args }) {
+  return callee?.name === "Function" && args.length === 2 && literalText(args[1])?.replace(/[\s;]/g, "") === `returnimport(${literalText(args[0])})`;
 }
 
 /** The range in which a declaration's name is visible, in strict code. @param {Node} node @param {Node[]} ancestors */
@@ -46,7 +50,7 @@ export function analyse(program) {
     imports: [],
     /** The uses of imported names. @type {{ node: Node, isCalled: boolean, isShorthand: boolean }[]} */
     references: [],
-    /** `import.meta`, `import()`, `WebAssembly`, and regular expressions that the engine cannot compile. @type {Node[]} */
+    /** `import.meta`, `import()`, and regular expressions that the engine cannot compile. @type {Node[]} */
     unsupported: [],
     /** Of variables and properties. A use of the module's path counts as `__filename`. @type {Set<string>} */
     names: new Set(),
@@ -64,11 +68,15 @@ export function analyse(program) {
     patterns: [],
     /** The calls of `RegExp` that may get one. @type {Node[]} */
     patternCalls: [],
+    /** `new Function("name", "return import(name)")`, which hides the import from a compiler. @type {Node[]} */
+    importFunctions: [],
+    /** The calls of `eval` with a computed argument. @type {Node[]} */
+    evaluated: [],
     hasComputedImport: false,
     hasDecorator: false,
     depth: 0,
-    /** The offsets of their bodies. @type {number[]} */
-    bcryptLoops: [],
+    /** The functions that could be the key schedule of bcryptjs. @type {Node[]} */
+    bcryptCandidates: [],
     needsIntl: false,
     hasTopLevelAwait: false,
   };
@@ -95,6 +103,10 @@ export function analyse(program) {
       found.imports.push({ specifier, kind, start, isEager: isEager && kind !== "dynamic-import" && !node.callee?.property, isInTry: ancestors.some((one) => one.type === "TryStatement") });
     }
     if (specifier === undefined && (isRequire || type === "ImportExpression")) found.hasComputedImport = true;
+    if (node.callee?.name === "eval" && node.callee.start === start && !node.optional && node.arguments.length === 1 && literalText(node.arguments[0]) === undefined) found.evaluated.push(node);
+    // An alias of it may get any of the file's strings.
+    if (node.object?.name === "require" && node.property.name === "resolve" && key !== "callee" && key !== "object" && key !== "argument") found.hasComputedImport = true;
+    if (isImportFunction(node)) found.hasComputedImport = found.importFunctions.push(node) > 0;
     if (specifier !== undefined && isRequire && node.callee.property) found.located.push(specifier);
     const text = type === "TemplateElement" ? node.value.cooked : node.value;
     if (typeof text === "string" && PATH.test(text) && found.imports.at(-1)?.start !== parent.start) found.paths.add(text);
@@ -102,8 +114,7 @@ export function analyse(program) {
     if (node.id?.name && (/^(Class|Function)/.test(type) || /Class|Function/.test(node.init?.type))) found.definitions.add(node.id.name);
     if (type === "Decorator") found.hasDecorator = true;
     if (type === "ImportExpression" || node.meta?.name === "import" || hasUnicodeProperties(node)) found.unsupported.push(node);
-    if (isBcryptLoop(node)) found.bcryptLoops.push(node.body.start + 1);
-    if (node.object?.name === "WebAssembly" && /^(compile|instantiate)$/.test(node.property.name) && (key === "callee" || key === "arguments")) found.unsupported.push(node.object);
+    if (type === "FunctionDeclaration" && node.id && node.params.length === 5) found.bcryptCandidates.push(node);
     if (type === "ExpressionStatement") found.statementStarts.add(start);
     if (isTopLevel && (type === "AwaitExpression" || node.await)) found.hasTopLevelAwait = true;
     if (/^(AssignmentE|UpdateE|ForIn|ForOf)/.test(type)) for (const name of patternNames(node.left ?? node.argument)) found.assigned.add(name);
