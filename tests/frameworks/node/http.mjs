@@ -25,9 +25,10 @@ function call(base, name, target) {
 for (const name of Object.keys({ ...REQUESTS, ...WEBSOCKETS })) {
   test(name, async () => {
     const targets = [{ port, closed }, ...(NEED_CONNECTION.includes(name) ? [] : [{ host: "process", port: 80 }])];
-    const [expected, ...results] = await Promise.all([call(native, name, targets[0]), ...targets.map((target) => call(pod, name, target))]);
+    // The calls take turns, because the peer counts the open requests of all clients.
+    const expected = await call(native, name, targets[0]);
     assert.equal(expected.error, undefined);
-    for (const result of results) assert.deepEqual(result, name === "trace" ? { result: TRACE } : expected);
+    for (const target of targets) assert.deepEqual(await call(pod, name, target), name === "trace" ? { result: TRACE } : expected);
   });
 }
 
