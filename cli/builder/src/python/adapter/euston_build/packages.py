@@ -36,7 +36,7 @@ def cache_entry(package: Package, state: Path) -> Path:
     source = json.dumps([COMPONENTIZE_PY, package.entry.get("sdist"), wheel_hashes(package)], default=str)
     source += json.dumps([package.entry.get("vcs"), package.entry.get("archive")], default=str)
     if native := origin.find(package, state):
-        source += native.id
+        source += native.id + wheels.REVISION
     if directory := local_directory(package, state):
         files = sorted(path for path in directory.rglob("*") if path.is_file() and not is_generated(path, directory))
         source += repr([(str(path), path.stat().st_mtime_ns) for path in files])

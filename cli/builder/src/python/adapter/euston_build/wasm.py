@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import io
 from collections.abc import Callable, Iterable
 from typing import TypeVar
@@ -11,6 +12,7 @@ MODULE_HEADER, COMPONENT_HEADER = b"\0asm\1\0\0\0", b"\0asm\x0d\0\1\0"
 # The sections of a component, and those of a module.
 CUSTOM, MODULE, INSTANCE, ALIAS, COMPONENT_TYPE, COMPONENT_EXPORT = 0, 1, 2, 6, 7, 11
 TYPE, IMPORT, FUNCTION, TABLE, GLOBAL, EXPORT, ELEMENT, CODE = 1, 2, 3, 4, 6, 7, 9, 10
+RUST_WORLD = b"rust:wasi/bindings"
 
 
 class Reader(io.BytesIO):
@@ -46,6 +48,22 @@ def split(wasm: bytes) -> list[tuple[int, bytes]]:
 
 def join(sections: Iterable[tuple[int, bytes]], header: bytes = MODULE_HEADER) -> bytes:
     return b"".join([header, *(part for kind, body in sections for part in (bytes([kind]), number(len(body)), body))])
+
+
+def separate_worlds(module: bytes) -> bytes:
+    """Names the world of Rust's crate `wasi` by its content.
+
+    Each version of that crate has another world of the same name, and wit-component cannot merge those of two libraries.
+    """
+
+    def renamed(kind: int, body: bytes) -> tuple[int, bytes]:
+        if kind != CUSTOM or not Reader(body).blob().startswith(b"component-type"):
+            return kind, body
+        letters = bytes(ord("a") + byte % 26 for byte in hashlib.sha256(body).digest()[:8])
+        # The encoding has the name's length.
+        return kind, body.replace(RUST_WORLD, letters[:4] + b":" + letters[4:] + b"/bindings")
+
+    return join(renamed(*section) for section in split(module)) if RUST_WORLD in module else module
 
 
 def declare_imports(module: bytes, interface: bytes) -> bytes:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from conftest import Index
-from euston_build import check, manifest, packages, requirements, resolution
+from euston_build import check, manifest, packages, requirements, resolution, wasm
 from euston_build.native import conda, recipes, steps, wheels
 from euston_build.system import BuildError
 from euston_build.toolchain import Toolchain
@@ -136,3 +136,14 @@ def test_a_tool_with_another_hash_is_not_installed(home: Path, monkeypatch: pyte
     with pytest.raises(BuildError, match="does not have the SHA-256 that its lock lists"):
         conda.program("make")
     assert not list(home.glob("cache/python/make*"))
+
+
+def test_the_worlds_of_two_versions_of_the_crate_wasi_get_different_names():
+    def world(version):
+        data = (11, wasm.RUST_WORLD)
+        module = wasm.join([(wasm.CUSTOM, wasm.blob(b"component-type:a") + version + wasm.blob(wasm.RUST_WORLD)), data])
+        result = wasm.separate_worlds(module)
+        assert len(result) == len(module) and wasm.split(result)[1] == data
+        return wasm.split(result)[0][1][-len(wasm.RUST_WORLD) :]
+
+    assert world(b"0.2.2") == world(b"0.2.2") != world(b"0.2.4")

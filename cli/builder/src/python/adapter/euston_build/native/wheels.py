@@ -15,6 +15,7 @@ from pathlib import Path
 from packaging.utils import InvalidWheelFilename, parse_wheel_filename
 from packaging.version import Version
 
+from .. import wasm
 from ..system import BuildError
 from ..toolchain import PYTHON
 
@@ -22,6 +23,8 @@ INTERPRETER = f"cp{PYTHON.replace('.', '')}"
 TAG = f"{INTERPRETER}-{INTERPRETER}-wasi_0_0_0_wasm32"
 # componentize-py links only the files whose names end like this.
 SUFFIX = f".cpython-{PYTHON.replace('.', '')}-wasm32-wasi.so"
+# Change this when `install` gives another result.
+REVISION = "1"
 SHARED_LIBRARY = re.compile(rb"\0asm\x01\0\0\0\0.{1,5}\x08dylink\.0", re.DOTALL)
 
 
@@ -65,8 +68,9 @@ def install(file: str, content: bytes, target: Path) -> None:
             shutil.copytree(directory, target, dirs_exist_ok=True)
         shutil.rmtree(data)
     for path in list(target.rglob("*.so")):
-        if not SHARED_LIBRARY.match(path.read_bytes()):
+        if not SHARED_LIBRARY.match(module := path.read_bytes()):
             raise BuildError(f"{path.relative_to(target)} in {file} is not a shared library for WebAssembly")
+        path.write_bytes(wasm.separate_worlds(module))
         path.rename(path.with_name(path.name.partition(".")[0] + SUFFIX))
 
 
