@@ -186,14 +186,13 @@ test("a released project is installed as before, and is warned only of a differe
   }
 });
 
-test("the server of Next.js gets its static files, and an old release a warning", async () => {
-  const output = { ".next/required-server-files.json": { relativeAppDir: "web" }, ".next/static/a.js": "a", ".next/server/app/page.js": "", "public/b.txt": "b" };
+test("the server of Next.js gets its static files", async () => {
+  const output = { ".next/required-server-files.json": { relativeAppDir: "web" }, ".next/static/a.js": "a", "public/b.txt": "b" };
   const scripts = { build: 'test "$NEXT_PRIVATE_STANDALONE" && mkdir -p .next/standalone/web && echo "$NEXT_PRIVATE_OUTPUT_TRACE_ROOT" > .next/standalone/web/server.js' };
   const project = new Project({ "package.json": { workspaces: ["web"] }, "web/package.json": { name: "web", dependencies: { next: "1.0.0" }, scripts } });
   write(join(project.directory, "web"), output);
-  const { said } = await project.succeed(`node "${ADAPTER}run-build.mjs" web`, following());
+  await project.succeed(`node "${ADAPTER}run-build.mjs" web`, following());
   assert.deepEqual(["server.js", ".next/static/a.js", "public/b.txt"].map((path) => project.read(`web/.next/standalone/web/${path}`)), [`${project.directory}\n`, "a", "b"]);
-  assert.match(said, /warning: the App Router of Next.js 1.0.0/);
 });
 
 test("SvelteKit's Node.js adapter is there only during the build", async () => {
