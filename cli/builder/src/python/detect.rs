@@ -262,6 +262,11 @@ fn served<'a>(
         .collect()
 }
 
+/// The name of a package or an extra, in the form in which installers compare it.
+pub(super) fn normalized(name: &str) -> String {
+    name.to_lowercase().replace(['_', '.'], "-")
+}
+
 /// The normalized names of the packages that `files` list, and of their extras.
 fn packages(files: &[(&str, &str)]) -> Vec<String> {
     let lines = files.iter().flat_map(|(path, text)| match file_name(path) {
@@ -271,9 +276,7 @@ fn packages(files: &[(&str, &str)]) -> Vec<String> {
     let lines = lines.filter(|line| !line.contains("wasi"));
     let names = lines.flat_map(|line| {
         let end = line.find(|c: char| !c.is_ascii_alphanumeric() && !"-_.[,".contains(c));
-        let names = line[..end.unwrap_or(line.len())]
-            .to_lowercase()
-            .replace(['_', '.'], "-");
+        let names = normalized(&line[..end.unwrap_or(line.len())]);
         Vec::from_iter(names.split(['[', ',']).map(str::to_owned))
     });
     names.collect()

@@ -2,6 +2,7 @@
 
 use toml::{Table, Value};
 
+use super::detect::normalized;
 use crate::tree::Tree;
 
 /// The extras in `pyproject.toml`, unless the build reads `requirements.txt` instead.
@@ -37,8 +38,4 @@ pub(crate) fn selected(declared: &[String], selector: &str) -> Option<Vec<String
     let names = list.split([' ', ',']).filter(|name| !name.is_empty());
     let known = |name| Some(normalized(name)).filter(|name| declared.contains(name));
     names.map(known).collect()
-}
-
-fn normalized(name: &str) -> String {
-    name.to_lowercase().replace(['_', '.'], "-")
 }
