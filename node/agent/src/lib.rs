@@ -74,5 +74,6 @@ pub use succession::{Predecessor, Supervision};
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::pod::desired::OWN_SOCKET;
     pub use crate::volumes::claims::set_accessible_host_paths;
 }

@@ -221,7 +221,7 @@ fn in_pod(app: &Application<'_>, step: &Step, draft: &Draft) -> Result<Vec<Strin
             .server_variables
             .get(name)
             .is_some_and(|own| own == variable);
-        match value.filter(|_| app.adapter == Adapter::Typescript) {
+        match value.filter(|_| !app.adapter.builds_command()) {
             _ if is_shared || is_servers || variables::is_unneeded(name, value) => {}
             Some(value) => assignments.push(format!("{name}={value}")),
             None => own.push(name.as_str()),
@@ -316,7 +316,7 @@ fn name_unless_taken(app: &Application<'_>, step: &Step, draft: &mut Draft) {
             list(&words)
         ),
         Ok(words) => format!(
-            ", because there is one release command; run it with `euston app run -- {}`",
+            ", because there is one release command; run it with `euston app run -- {}`, and then `euston app restart`",
             line(&words)
         ),
         Err(reason) if step.migrates() => format!(

@@ -56,7 +56,7 @@ impl Plan {
         };
         if handler.is_none() && site.is_none() {
             bail!(
-                "found no Go or tokio program, no ASGI or WSGI application, no Node.js server or `export default {{ fetch }}`, no axum, no index.html and no {MANIFEST_FILE}. \
+                "found no Go or tokio program, no ASGI or WSGI application, no Python script that starts a server, no Node.js server or `export default {{ fetch }}`, no axum, no index.html and no {MANIFEST_FILE}. \
                  Write {FILE} by hand, or start with `euston new`"
             );
         }

@@ -4,6 +4,7 @@ use euston_project::Adapter;
 
 use super::application::{Application, Started};
 use super::draft::Draft;
+use crate::handler::Build;
 use crate::launch::{DEFAULT_PORT, Server, Step};
 use crate::typescript::detect::started;
 use crate::{credentials, python, typescript};
@@ -22,6 +23,12 @@ pub(super) fn take_over(app: &Application<'_>, draft: &mut Draft) -> Started {
         _ => typescript::start::server(tree, steps)
             .filter(|server| !typescript::start::is_other_task(tree, server, app.handler)),
     };
+    let mut port_in_code = None;
+    if let (Adapter::Python, Build::Adapter { port, protocol, .. }) =
+        (app.adapter, &app.handler.build)
+    {
+        (port_in_code, draft.protocol) = (*port, *protocol);
+    }
     let package = started(tree, app.handler).map(|(_, start)| start);
     let mut starts = Vec::from_iter(launch.starts());
     if let Some(start) = &package {
@@ -73,6 +80,14 @@ pub(super) fn take_over(app: &Application<'_>, draft: &mut Draft) -> Started {
             .flat_map(|image| image.file.ports.clone()),
     );
     draft.port = draft.port.or(variable("PORT")).or(exposed.first().copied());
+    draft.port = draft.port.or(port_in_code);
+    if draft.protocol.is_some() && draft.port.is_none() {
+        draft.port = Some(DEFAULT_PORT);
+        draft.warn(format!(
+            "{}: the server's port is not known; unless it reads the variable PORT, correct `port`",
+            app.handler.path
+        ));
+    }
     for other in exposed
         .iter()
         .filter(|port| Some(**port) != draft.port)
@@ -94,6 +109,9 @@ pub(super) fn take_over(app: &Application<'_>, draft: &mut Draft) -> Started {
         ));
     }
     take_threads(app, draft);
+    if draft.protocol.is_some() {
+        (draft.sandboxes, draft.threads) = (None, None);
+    }
     result
 }
 
@@ -123,6 +141,16 @@ fn take_server(
         .warnings
         .iter()
         .for_each(|text| draft.warn(text.clone()));
+    let args = match draft.protocol {
+        Some(_) => &server.script,
+        None => &server.args,
+    };
+    if draft.protocol.is_none() && !server.script.is_empty() {
+        draft.warn(format!(
+            "{place}: the entry is imported, so code under `__main__` does not run; if it does more than start the server, set `args = {}`",
+            credentials::list(&server.script)
+        ));
+    }
     draft.sandboxes = draft.sandboxes.or(server.workers);
     if step.copies != Some(1) {
         draft.warn(format!("{place}: it starts the server several times; check `workers` under [sandbox], and `port`"));
@@ -147,14 +175,14 @@ fn take_server(
             draft.warn(format!("{place}: `{line}` does not run, because the Procfile has another start command; check `entry` and `args`"));
         }
         Some(_) => {}
-        None if server.args.is_empty() => {}
+        None if args.is_empty() => {}
         None if draft.needs_handler_mode
             || step.needs_shell
-            || credentials::hidden(&server.args) != server.args =>
+            || credentials::hidden(args) != *args =>
         {
-            let list = credentials::list(&server.args);
+            let list = credentials::list(args);
             draft.warn(format!("{place}: the server's arguments are left out; without credentials and variables, and in process mode, set `args = {list}`"));
         }
-        None => draft.args.clone_from(&server.args),
+        None => draft.args.clone_from(args),
     }
 }

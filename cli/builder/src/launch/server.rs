@@ -9,6 +9,8 @@ pub(crate) struct Server {
     pub(crate) targets: Vec<String>,
     /// The command line, unless that only runs the entry.
     pub(crate) args: Vec<String>,
+    /// The command line of a Python program that is no known server.
+    pub(crate) script: Vec<String>,
     /// The number of its processes.
     pub(crate) workers: Option<u32>,
     /// The number of requests that each of those serves at once.

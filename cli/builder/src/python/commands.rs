@@ -25,11 +25,9 @@ pub(crate) fn in_pod(tree: &Tree, step: &Step) -> Result<Vec<String>, &'static s
         return Err("a project has one server");
     }
     if extension(name) != "py" {
-        let is_own = (tree.text("pyproject.toml").lines())
-            .any(|line| line.starts_with(&format!("{name} = \"")) && line.contains(':'));
         if !(name.starts_with("python")
             || PROGRAMS.contains(&name)
-            || is_own
+            || own_module(tree, name).is_some()
             || is_listed(tree, name))
         {
             return Err("it is no Python program");
@@ -67,6 +65,14 @@ pub(crate) fn in_pod(tree: &Tree, step: &Step) -> Result<Vec<String>, &'static s
         _ => {}
     }
     Ok(words)
+}
+
+/// The module of a command that the project itself installs.
+pub(super) fn own_module(tree: &Tree, command: &str) -> Option<String> {
+    let start = format!("{command} = \"");
+    let mut lines = tree.text("pyproject.toml").lines();
+    let (module, _) = lines.find_map(|line| line.strip_prefix(&start)?.split_once(':'))?;
+    Some(module.to_owned())
 }
 
 /// Whether the build installs a package.

@@ -1,14 +1,15 @@
-//! Finds an ASGI or WSGI application, and what it uses that the Python adapter lacks.
+//! Finds an ASGI or WSGI application or a script with its own server, and what it uses that the Python adapter lacks.
 
 use toml::{Table, Value};
 
+use super::own_server;
 use super::start::{self, SERVERS};
 use crate::handler::{Build, Handler, Limit, NO_PROCESSES, NO_WEBSOCKETS, code_warnings};
 use crate::launch::Launch;
 use crate::tree::{Tree, depth, extension, file_name, is_comment, is_within, parent};
-use euston_project::Adapter;
+use euston_project::{Adapter, Protocol};
 
-const GENERIC: &str = "Python";
+pub(super) const GENERIC: &str = "Python";
 
 /// The call that creates an application, and its framework.
 const CONSTRUCTORS: &[(&str, &str)] = &[
@@ -91,20 +92,28 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
         let found = found.filter(|(evidence, _)| is_usual || *evidence != Evidence::Named);
         candidates.extend(found.map(|(evidence, attribute)| (evidence, *path, attribute)));
     }
-    let (_, path, attribute) =
-        candidates
-            .into_iter()
-            .min_by_key(|(evidence, path, attribute)| {
-                let usual = ENTRIES.iter().position(|name| *name == file_name(path));
-                (
-                    *evidence != Evidence::Started && !is_started(path),
-                    *evidence,
-                    path.contains("celery") || path.contains("worker"),
-                    depth(path),
-                    usual.unwrap_or(ENTRIES.len()),
-                    attribute != "app",
-                )
-            })?;
+    let has_server = candidates.iter().any(|one| one.0 == Evidence::Started);
+    let application = candidates
+        .into_iter()
+        .min_by_key(|(evidence, path, attribute)| {
+            let usual = ENTRIES.iter().position(|name| *name == file_name(path));
+            (
+                *evidence != Evidence::Started && !is_started(path),
+                *evidence,
+                path.contains("celery") || path.contains("worker"),
+                depth(path),
+                usual.unwrap_or(ENTRIES.len()),
+                attribute != "app",
+            )
+        });
+    // Tornado and aiohttp have factories with the same names.
+    let is_uncertain = !has_server && first_framework(&sources).is_none();
+    let script = own_server::find(&sources, &targets, &launch)
+        .filter(|script| application.is_none() || is_uncertain && script.kind != GENERIC);
+    let (path, entry) = match &script {
+        Some(script) => (script.path, script.path.to_owned()),
+        None => application.map(|(_, path, attribute)| (path, format!("{path}:{attribute}")))?,
+    };
     let mut lists = tree.named(|name| matches!(name, "requirements.txt" | "pyproject.toml"));
     lists.retain(|(list, _)| is_within(path, parent(list)));
     sources.sort_by_key(|(own, _)| *own != path);
@@ -112,9 +121,8 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     if needs_handler_mode(tree) {
         warnings.extend(code_warnings(CODE_OF_HANDLERS, &sources));
     }
-    let kind = sources
-        .iter()
-        .find_map(|(_, text)| text.lines().find_map(framework));
+    let own = script.as_ref().map(|script| script.kind);
+    let kind = first_framework(&sources).or(own.filter(|kind| *kind != GENERIC));
     // The adapter reads the list at the top.
     match (lists.last().map(|(list, _)| *list), kind) {
         (None, Some(kind)) => warnings.push(format!(
@@ -135,9 +143,9 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
         build: Build::Adapter {
             adapter: Adapter::Python,
             before: None,
-            port: None,
-            protocol: None,
-            entry: format!("{path}:{attribute}"),
+            port: script.as_ref().and_then(|script| script.port),
+            protocol: script.map(|_| Protocol::Http),
+            entry,
         },
         warnings,
     })
@@ -163,6 +171,11 @@ pub(crate) fn needs_handler_mode(tree: &Tree) -> bool {
         lists.pop();
     }
     packages(&lists).iter().any(|name| name == "spin-sdk")
+}
+
+fn first_framework(sources: &[(&str, &str)]) -> Option<&'static str> {
+    let mut lines = sources.iter().flat_map(|(_, text)| text.lines());
+    lines.find_map(framework)
 }
 
 /// The framework whose constructor a line calls.
@@ -218,7 +231,7 @@ fn is_factory(name: &str) -> bool {
 }
 
 /// The files that may have the module of a server's target.
-fn files_of(target: &str) -> Vec<String> {
+pub(super) fn files_of(target: &str) -> Vec<String> {
     let module = target.split(':').next().unwrap_or_default();
     if extension(module) == "py" {
         return vec![module.trim_start_matches("./").to_owned()];

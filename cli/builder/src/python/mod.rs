@@ -3,6 +3,7 @@
 pub(crate) mod commands;
 pub(crate) mod detect;
 pub(crate) mod extras;
+mod own_server;
 pub(crate) mod resolver;
 pub(crate) mod start;
 #[cfg(test)]

@@ -125,15 +125,11 @@ pub(crate) fn server(tree: &Tree, steps: &[Step]) -> Option<Server> {
         let words = super::commands::in_pod(tree, step)
             .ok()
             .filter(|_| !step.has_word(&["migrate", "upgrade"]))?;
-        let script = words.iter().find(|word| extension(word) == "py");
-        server
-            .targets
-            .extend(script.cloned().or(step.option(&["-m"]).map(str::to_owned)));
-        server.warnings.push(format!(
-            "{}: the entry is imported, so code under `__main__` does not run; if it does more than start the server, set `args = {}`",
-            step.place,
-            crate::credentials::list(&words)
-        ));
+        let script = words.iter().find(|word| extension(word) == "py").cloned();
+        let module = step.option(&["-m"]).map(str::to_owned);
+        let own = || super::commands::own_module(tree, step.program());
+        server.targets.extend(script.or(module).or_else(own));
+        server.script = words;
     }
     let directory = step.directory().unwrap_or_default();
     if !directory.is_empty() && step.option(&["--chdir"]).is_none() {
@@ -276,8 +272,10 @@ fn read_options(tree: &Tree, step: &Step, server: &mut Server) {
             key => lost.push(key.to_owned()),
         }
     }
+    let has_subcommand = matches!(name, "flask" | "fastapi");
     for word in operands
         .iter()
+        .filter(|word| !(has_subcommand && ["run", "dev"].contains(&word.as_str())))
         .filter(|word| !word.starts_with(|c: char| c.is_ascii_digit()))
     {
         if word.contains('$') {

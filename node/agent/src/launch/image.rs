@@ -82,8 +82,11 @@ pub(super) async fn prepare(
 
 /// Arguments select the command of a program that also serves HTTP. For a resident one with a port, they select the server.
 fn standalone(program: Arc<Image>, desired: &DesiredContainer) -> ApplicationImage {
-    let is_server = desired.declares_ports && program.info().is_resident();
-    ApplicationImage::standalone(program, desired.chosen && !is_server)
+    let is_command = match desired.declares_ports && program.info().is_resident() {
+        true => desired.has_own_socket,
+        false => desired.chosen,
+    };
+    ApplicationImage::standalone(program, is_command)
 }
 
 /// Checks the capabilities of the image with the digest in `id`, and records an event for a violation that is tolerated.

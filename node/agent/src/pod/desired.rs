@@ -9,6 +9,8 @@ use std::time::Duration;
 
 /// The port of an HTTP container that names none.
 pub(crate) const DEFAULT_PORT: u16 = 80;
+/// The name of a port that a resident program opens itself.
+pub const OWN_SOCKET: &str = "own-socket";
 /// The API's default for `terminationGracePeriodSeconds`.
 const GRACE: Duration = Duration::from_secs(30);
 
@@ -68,6 +70,8 @@ pub(crate) struct DesiredContainer {
     pub(crate) ports: Box<[u16]>,
     /// Its spec has a TCP port, so `ports` is not the default.
     pub(crate) declares_ports: bool,
+    /// One of its ports has the name [`OWN_SOCKET`].
+    pub(crate) has_own_socket: bool,
     pub(crate) handlers: Handlers,
     pub(crate) resources: Resources,
     /// Why this node cannot run the container, if so. It is then not started.
@@ -131,6 +135,7 @@ impl DesiredContainer {
         let mut ports = tcp_ports(container);
         let declares_ports = !ports.is_empty();
         ports.extend((!declares_ports).then_some(DEFAULT_PORT));
+        let mut declared = container.ports.iter().flatten();
         Self {
             name: container.name.clone(),
             role,
@@ -139,6 +144,7 @@ impl DesiredContainer {
             chosen: container.command.is_some() || container.args.is_some(),
             ports: ports.into(),
             declares_ports,
+            has_own_socket: declared.any(|port| port.name.as_deref() == Some(OWN_SOCKET)),
             image: container.image.clone().unwrap_or_default(),
             handlers,
             resources: Resources::of(container),

@@ -45,6 +45,11 @@ mod nightly {
     }
 
     #[test]
+    fn a_python_script_serves_on_its_own_socket() {
+        super::check(&["own_server"]);
+    }
+
+    #[test]
     fn files_locks_and_sockets_behave_as_on_linux() {
         super::check(&["system"]);
     }

@@ -13,10 +13,10 @@ from commands import administration, life, programs, system
 from concurrency import interleaving, workers
 from harness import SYSTEM, Project
 from libraries import libraries, task_queues
-from responses import asgi, wsgi
+from responses import asgi, own_server, wsgi
 from sqlite_volume import sqlite_volume
 
-CHECKS = {check.__name__: check for check in (wsgi, asgi, interleaving, workers, programs, administration, life, libraries, task_queues, sqlite_volume, system)}
+CHECKS = {check.__name__: check for check in (wsgi, asgi, own_server, interleaving, workers, programs, administration, life, libraries, task_queues, sqlite_volume, system)}
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("euston", type=Path, help="the binary")

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from conversations import converse, going_away
-from harness import Project, assert_equal, connect, get, until
+from harness import Project, assert_equal, connect, get, output, until
 
 # They belong to the server, have a time, or have the order of a set.
 UNCOMPARED = {"date", "server", "connection", "set-cookie", "allow", "transfer-encoding"}
@@ -121,3 +121,16 @@ def asgi(project: Project) -> None:
             log = project.stop("service")
         assert log.count("the WebSocket open ended with 1001") == 20, log
         assert "LookupError: in a view" in log and "the handler ran\n" in log and log.endswith("the lifespan ended\n"), log
+
+
+def own_server(project: Project) -> None:
+    settings = "port = 8081\nprotocol = 'http'\nenv.SERVER = "
+    with project.deployed("own", "own_server.py", f"{settings}'uvicorn'") as pod, project.native("uvicorn", "service:app", "--fd={}", "--log-level=critical") as native:
+        assert_equal(converse(native, "/socket?name=open")[3:], converse(pod, "/socket?name=open")[3:])
+        assert output(project.execute("own", "NOTE=a b", "python", "-c", "import os; print(os.environ['NOTE'])")) == "a b\n"
+        assert "Uvicorn running on" in (log := project.stop("own")) and "the lifespan ended\n" in log, log
+    with project.deployed("files", "own_server.py", f"{settings}'files'") as pod:
+        assert get(pod, "/worker.py") == (project.path / "worker.py").read_text()
+    done = project.try_deploy("unset", "web.py", "args = ['own_server.py']\nenv.SERVER = 'files'\ntimeout = '20s'")
+    project.run(project.euston, "app", "delete", "--yes", "unset")
+    assert done.returncode != 0 and 'write `protocol = "http"`' in done.stderr, done

@@ -304,3 +304,49 @@ fn a_server_s_options_in_variables_are_taken_over() {
         assert_named(&warnings, named);
     }
 }
+
+#[test]
+fn a_python_script_with_its_own_server_gets_a_protocol() {
+    let tornado =
+        "def make_app():\n    return tornado.web.Application([])\nmake_app().listen(8888)";
+    let run = [("run.py", "import web"), ("requirements.txt", "tornado")];
+    check(
+        &[&run[..], &[("web/app.py", tornado)]].concat(),
+        "Tornado",
+        r#"port = 8888; protocol = "http"; entry = "web/app.py""#,
+    );
+    let start = [
+        ("web/app.py", tornado),
+        ("Procfile", "web: python run.py -v"),
+    ];
+    check(
+        &[&run[..], &start].concat(),
+        "Tornado",
+        r#"port = 8080; args = ["python","run.py","-v"]; entry = "run.py""#,
+    );
+    let image = "FROM python\nEXPOSE 81\nCMD python -m shop";
+    check(
+        &[("shop/__main__.py", "serve()"), ("Dockerfile", image)],
+        "Python",
+        r#"port = 81; protocol = "http"; entry = "shop/__main__.py""#,
+    );
+    let flask = [("app.py", "app = Flask()"), ("tool.py", "run_app(site)")];
+    check(&flask, "Flask", r#"entry = "app.py:app""#);
+    assert_eq!(settings(&flask).0.protocol, None);
+    plan(&[("tools/preview.py", "server.serve_forever()")]).unwrap_err();
+}
+
+#[test]
+fn a_python_worker_keeps_its_variables_and_a_dependency_group_is_installed() {
+    let project = "[project]\nname = 'a'\n[dependency-groups]\nPostgres = ['psycopg']";
+    let image = "FROM python\nRUN uv sync --no-dev --group postgres\nCMD fastapi run";
+    let files = [
+        ("main.py", FASTAPI),
+        ("pyproject.toml", project),
+        ("Dockerfile", image),
+        ("Procfile", "worker: QUEUE=mail python tasks.py"),
+        ("tasks.py", ""),
+    ];
+    let file = check_start(&files, "main.py:app; 1x QUEUE=mail python tasks.py", &[]);
+    assert_eq!(file.packages.extras, ["postgres"]);
+}

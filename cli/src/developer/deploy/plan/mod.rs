@@ -41,6 +41,8 @@ pub(crate) const SINK: &str = "K_SINK";
 const PORT: &str = "PORT";
 /// Tells an adapter the content of `stores.sqlite-files`, in JSON.
 const SQLITE_FILES: &str = "EUSTON_SQLITE_FILES";
+/// Tells an adapter that the program opens its port itself.
+const OWN_SOCKET: &str = "EUSTON_OWN_SOCKET";
 
 /// The value of a variable.
 #[derive(Clone, Debug, PartialEq)]
@@ -176,6 +178,11 @@ impl Plan {
                     .extend(event_warnings::of_subscription(one, limit));
             }
         }
+        if plan.has_own_socket() {
+            process_mode::check_own_socket(settings)?;
+            let value = Setting::Plain("true".to_owned());
+            plan.env.insert(OWN_SOCKET.to_owned(), value);
+        }
         if is_resident && plan.workload.has_requests() {
             plan.warnings.extend(process_mode::warnings(settings));
         }
@@ -252,6 +259,11 @@ impl Plan {
 
     pub(crate) fn has_commands(&self) -> bool {
         self.release_command.is_some() || !self.workers.is_empty()
+    }
+
+    /// Whether a guest that could take its requests from the node listens on a socket instead.
+    pub(crate) fn has_own_socket(&self) -> bool {
+        self.is_resident && self.workload.socket_port().is_some()
     }
 
     /// A command with only `--port` keeps the variables that it had in 0.3.0.

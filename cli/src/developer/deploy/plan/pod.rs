@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use euston_agent::internal::OWN_SOCKET;
 use euston_images::Digest;
 use euston_spin::RUNTIME_CONFIG_PATH;
 use k8s_openapi::api::core::v1::{
@@ -36,6 +37,7 @@ pub(crate) fn spec(plan: &Plan, settings: &Settings) -> PodSpec {
         limits.filter_map(|(name, limit)| Some((name.to_owned(), Quantity(limit.clone()?))));
     let port = plan.workload.port().map(|port| ContainerPort {
         container_port: port.into(),
+        name: plan.has_own_socket().then(|| OWN_SOCKET.to_owned()),
         ..ContainerPort::default()
     });
     let container = Container {

@@ -27,6 +27,16 @@ pub(crate) fn check(settings: &Settings, is_resident: bool) -> anyhow::Result<()
     Ok(())
 }
 
+/// # Errors
+/// If a setting configures the adapter's server.
+pub(crate) fn check_own_socket(settings: &Settings) -> anyhow::Result<()> {
+    ensure!(
+        settings.sandbox.workers.is_none() && settings.sandbox.threads.is_none(),
+        "with `protocol`, the program runs its own server, so sandbox.workers and sandbox.threads have no effect; configure that server, or set `replicas` under [scaling]"
+    );
+    Ok(())
+}
+
 /// The settings under which a resident server differs from a single process.
 pub(crate) fn warnings(settings: &Settings) -> Vec<String> {
     let pods = settings
@@ -49,6 +59,7 @@ pub(crate) fn warnings(settings: &Settings) -> Vec<String> {
         );
     }
     if settings.adapter == Some(Adapter::Python)
+        && settings.protocol.is_none()
         && settings.scaling.max > Some(1)
         && requests_per_pod(settings).is_none()
     {

@@ -1,7 +1,7 @@
 //! Chooses the type of workload for a guest, and refuses the settings that would have no effect on it. No I/O.
 
 use anyhow::{bail, ensure};
-use euston_project::{Events, Protocol};
+use euston_project::{Adapter, Events, Protocol};
 use euston_release::HttpProtocol;
 use euston_spin::App;
 
@@ -41,6 +41,12 @@ impl Workload {
             Guest::Spin(app) if !app.command.is_empty() => Self::Job,
             Guest::Spin(app) if !app.trigger_types().contains(&euston_spin::HTTP) => Self::Worker,
             Guest::Resident if settings.worker => Self::Daemon,
+            // A Python script can run its own server.
+            Guest::Resident
+                if settings.protocol.is_some() && settings.adapter == Some(Adapter::Python) =>
+            {
+                return Self::new(settings, Guest::Command);
+            }
             Guest::Spin(_) | Guest::HttpHandler | Guest::Resident | Guest::Site => {
                 Self::Http(settings.port.unwrap_or(80))
             }
@@ -266,6 +272,22 @@ mod tests {
                 warns,
             );
             assert_eq!(found, expected, "{workload:?} {keys}");
+        }
+    }
+
+    #[test]
+    fn a_python_process_with_a_protocol_opens_its_own_socket() {
+        for (adapter, keys, expected) in [
+            ("python", "port = 81", "Http(81)"),
+            ("python", "port = 81\nprotocol = 'http'", "Server(81, Http)"),
+            ("python", "port = 81\nprotocol = 'tcp'", "Tcp(81)"),
+            ("python", "protocol = 'http'", "its --port"),
+            ("typescript", "port = 81\nprotocol = 'http'", "requires a"),
+        ] {
+            let text = format!("build = {{ adapter = '{adapter}', entry = 'a' }}\n{keys}");
+            let settings = Settings::example(&format!("edition = 2\n{text}"), "").unwrap();
+            let found = format!("{:?}", Workload::new(&settings, Guest::Resident));
+            assert!(found.contains(expected), "{text}: {found}");
         }
     }
 

@@ -23,7 +23,7 @@ class Choices:
     override: list[str] = field(default_factory=list)
     # Normalised names of the packages whose own build may run.
     compile: list[str] = field(default_factory=list)
-    # Normalised names of the project's optional dependencies.
+    # Normalised names of the project's optional dependencies and dependency groups.
     extras: list[str] = field(default_factory=list)
 
     @property
@@ -37,10 +37,6 @@ class Choices:
         for requirement in requirements:
             requirement.extras = set()
         return list(map(str, requirements))
-
-    @property
-    def extra_options(self) -> list[str]:
-        return [f"--extra={name}" for name in self.extras]
 
     def omit_line(self, names: Iterable[str]) -> str:
         return f"omit = {json.dumps(list(dict.fromkeys([*self.omit, *names])))}"

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from . import choices
+from . import choices, manifest
 from .manifest import PYPROJECT
 from .native.origin import file_name
 from .requirements import Package, Request, compile_lock, is_current, location, mark_current
@@ -19,7 +19,7 @@ PYPI = "https://pypi.org/simple"
 
 def export(toolchain: Toolchain, lock: Path, output: Path, pruned: Sequence[str] = ()) -> Path:
     """Writes a pylock.toml, or annotated requirements. The packages that only those of `pruned` require are left out with them."""
-    options = [*choices.read().extra_options, *(f"--prune={name}" for name in pruned)]
+    options = [*manifest.read().selectors(choices.read().extras), *(f"--prune={name}" for name in pruned)]
     inputs: list[object] = [toolchain.id, lock.read_bytes().hex(), PYPROJECT.read_bytes().hex(), options]
     if not is_current(output, inputs):
         form = ["--format", "pylock.toml"] if output.suffix == ".toml" else ["--format", "requirements.txt", "--no-hashes"]

@@ -50,7 +50,15 @@ class Manifest:
         """None if only the build backend knows them."""
         if not self.name or "optional-dependencies" in self.table("project").get("dynamic", ()):
             return None
-        return sorted(map(canonicalize_name, {*self.table("project.optional-dependencies"), *self.table("tool.poetry.extras")}))
+        return sorted({*self.names("project.optional-dependencies"), *self.names("tool.poetry.extras"), *self.names("dependency-groups")})
+
+    def names(self, path: str) -> set[str]:
+        return set(map(canonicalize_name, self.table(path)))
+
+    def selectors(self, extras: Sequence[str]) -> list[str]:
+        """uv's options for these extras and dependency groups. An extra takes precedence over a group of the same name."""
+        groups = self.names("dependency-groups") - self.names("project.optional-dependencies")
+        return [f"--group={name}" if name in groups else f"--extra={name}" for name in extras]
 
     @property
     def groups(self) -> list[str]:

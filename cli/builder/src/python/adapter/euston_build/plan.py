@@ -30,7 +30,7 @@ def request(project: Manifest, chosen: Choices) -> Request:
     if chosen.installs_project:
         base = replace(base, options=[f"--group={name}" for name in project.groups])
     if project.has_standard_dependencies:
-        base = replace(base, files=[PYPROJECT], options=[*base.options, *chosen.extra_options])
+        base = replace(base, files=[PYPROJECT], options=[*base.options, *project.selectors(chosen.extras)])
     else:
         base = replace(base, lines=project.poetry_requirements(keeps_single=not chosen.installs_project, extras=chosen.extras))
     locks = [project.lock] if chosen.installs_project and project.lock else project.locks

@@ -366,6 +366,17 @@ def test_the_named_extras_of_the_project_are_installed(project: Project, kind: s
         project.resolve(override=["shop[send]"])
 
 
+@pytest.mark.parametrize("is_locked", [True, False])
+def test_a_named_dependency_group_is_installed(project: Project, is_locked: bool) -> None:
+    for name in ("queue", "wire", "mail"):
+        project.index.add(name)
+    project.declare("queue", more="[dependency-groups]\nNet = ['wire']\nsend = ['mail']")
+    if is_locked:
+        project.lock()
+    assert project.resolve() == "queue1"
+    assert project.resolve(extras=["net"]) == "queue1 wire1"
+
+
 def test_extras_are_refused_beside_a_list_of_requirements(project: Project) -> None:
     project.require("requirements.txt")
     with pytest.raises(BuildError, match=r"add `\.\[send]`"):

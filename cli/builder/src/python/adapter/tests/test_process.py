@@ -12,7 +12,7 @@ import certifi
 import fuzz
 import pytest
 from euston_guest.process import absent, certificates, ciphers
-from euston_guest.process.command_line import Run, Serve, UsageError, parse
+from euston_guest.process.command_line import Run, Serve, UsageError, parse, take_variables
 from euston_guest.process.headers import format_headers, parse_headers
 from euston_guest.process.preload import Preloader
 
@@ -53,6 +53,12 @@ def test_the_fuzz_target_accepts_random_input():
     rng, parts = random.Random(0), [*b"INSERT INTO UPDATE OR DELETE FROM RETURNING t ; ' -- /* ( ? :a = -m @SECLEVEL ! \0 \xff \x30".split(), b"\n"]
     for _ in ROUNDS:
         fuzz.check(b" ".join(rng.choices(parts, k=rng.randrange(9))))
+
+
+def test_variables_precede_a_command():
+    words = ["A=b=c", "_1=", "python", "B=1"]
+    assert (take_variables(words), words) == ({"A": "b=c", "_1": ""}, ["python", "B=1"])
+    assert take_variables(["A=b"]) == take_variables(["1A=b", "python"]) == {}
 
 
 def test_a_header_is_refused_or_stays_one_header():

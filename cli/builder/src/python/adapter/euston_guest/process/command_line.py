@@ -46,6 +46,15 @@ class Serve:
     unused: list[str] = field(default_factory=list)
 
 
+def take_variables(words: list[str]) -> dict[str, str]:
+    """Removes the assignments that precede the command, as in a shell."""
+    variables = {}
+    while len(words) > 1 and (found := re.fullmatch(r"([A-Za-z_]\w*)=(.*)", words[0], re.DOTALL | re.ASCII)):
+        variables[found[1]] = found[2]
+        del words[0]
+    return variables
+
+
 def parse(words: list[str]) -> Run | Serve:
     name = PurePosixPath(words[0]).name
     if re.fullmatch(r"python(3(\.\d+)?)?", name):

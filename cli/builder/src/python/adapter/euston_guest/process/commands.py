@@ -14,7 +14,7 @@ from types import ModuleType
 from typing import Any
 
 from .. import installed
-from . import serving
+from . import serving, sockets
 from .command_line import Run, Serve, parse
 from .libraries import unload_hidden
 
@@ -36,10 +36,10 @@ def run(words: list[str]) -> None:
     sys.argv[:] = words or [entry["module"]]
     if words:
         command = parse(words)
-    elif not entry["is_worker"]:
+    elif not (entry["is_worker"] or sockets.is_own_server()):
         command = Serve(f"{entry['module']}:{entry['attribute']}")
     elif entry["attribute"]:
-        sys.exit(f"error: a worker's entry is a script; remove :{entry['attribute']} from `entry` in euston.toml")
+        sys.exit(f"error: with `worker` or `protocol`, the entry is a script; remove :{entry['attribute']} from `entry` in euston.toml")
     else:
         command = Run("module", entry["module"])
 

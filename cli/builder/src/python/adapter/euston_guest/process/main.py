@@ -17,6 +17,7 @@ from ..compat import archives, missing, storage
 from ..mounts import ADAPTER, EXCHANGE, LIBRARY, PACKAGES, PROJECT, UNUSED_LIBRARY, compile_tree
 from . import absent, commands, django_start, django_static, index, modules, services, serving, signals, snapshots, sockets, sqlite_files
 from . import system, terminal, threads, tracing, unix
+from .command_line import take_variables
 from .native import NATIVE
 from .preload import Preloader
 
@@ -29,6 +30,8 @@ class WasiCliRun026(exports.WasiCliRun026):  # type: ignore[misc]
 
 
 def start() -> None:
+    words = sys.argv[1:]
+    os.environ.update(take_variables(words))
     unix.resume()
     PRELOADER.inputs.randomness.reseed()
     system.resume()
@@ -36,7 +39,7 @@ def start() -> None:
     if (files := os.environ.get("EUSTON_SQLITE_FILES")) is not None:
         sqlite_files.configure(files)
     snapshots.configure(os.environ.get("EUSTON_SQLITE_WAL", "false"))
-    commands.run(sys.argv[1:])
+    commands.run(words)
 
 
 def install() -> None:

@@ -12,6 +12,7 @@ from .command_line import Serve, server_settings
 from .lifespan import Lifespan
 from .loop import Loop
 from .signals import STOPPING
+from .sockets import is_own_server
 
 # The exit code of gunicorn and uvicorn.
 STARTUP_FAILURE = 3
@@ -73,6 +74,8 @@ def listen() -> int:
     STOPPING.is_serving = True
     STOPPING.update()
     port: int | None = server.listen()
+    if port is None and is_own_server():
+        sys.exit("error: this command takes its requests from the node, and opens no socket; remove `protocol` from euston.toml")
     if port is None:
         sys.exit("error: this command starts a server, but it gets no requests; only a container with a port does")
     return port
@@ -87,12 +90,18 @@ def run_server(app: Any, **options: Any) -> None:
 
 
 def patch_uvicorn(module: Any) -> None:
-    module.run = run_server
+    run = module.run
+    module.run = lambda *args, **options: (run if is_own_server() else run_server)(*args, **options)
 
 
 def patch_werkzeug(module: Any) -> None:
+    run = module.run_simple
+
     def run_simple(hostname: str, port: int, application: Any, threaded: bool = False, **options: Any) -> None:
-        run_server(application, **options)
+        if is_own_server():
+            run(hostname, port, application, threaded=threaded, **options)
+        else:
+            run_server(application, **options)
 
     module.run_simple = run_simple
 

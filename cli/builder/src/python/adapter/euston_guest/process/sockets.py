@@ -13,6 +13,21 @@ from .native import NATIVE
 DIRECTIONS = _socket.SHUT_RD, _socket.SHUT_WR, _socket.SHUT_RDWR
 
 
+def is_own_server() -> bool:
+    """Whether euston.toml has `protocol`, so that requests arrive on a socket that the program opens."""
+    return os.environ.get("EUSTON_OWN_SOCKET") == "true"
+
+
+def bind(socket: Any, address: Any, /) -> None:
+    """libc takes an empty host for the loopback address."""
+    if isinstance(address, tuple) and len(address) > 1:
+        if address[0] in ("", b""):
+            address = ("::" if socket.family == _socket.AF_INET6 else "0.0.0.0", *address[1:])
+        if socket.type == _socket.SOCK_STREAM and str(address[1]) == os.environ.get("PORT") and not is_own_server():
+            phase.warn('the node serves this port; for a program that runs its own server, write `protocol = "http"` at the top of euston.toml')
+    _socket.socket.bind(socket, address)
+
+
 def getsockname(socket: Any) -> Any:
     """libc fails for an unbound socket, and traps after a failed connection."""
     try:
@@ -75,7 +90,7 @@ def patch_socket(module: Any) -> None:
     module.dup = os.dup
     module.gethostname = lambda: os.environ.get("HOSTNAME", "localhost")
     module.socket.__init__, module.socket.getsockname = initialize, getsockname
-    module.socket.shutdown = shutdown
+    module.socket.bind, module.socket.shutdown = bind, shutdown
     module.SHUT_RD, module.SHUT_WR, module.SHUT_RDWR = range(len(DIRECTIONS))
     # CPython defines ESHUTDOWN with the same number.
     vars(errno)["errorcode"][errno.EPIPE] = "EPIPE"
