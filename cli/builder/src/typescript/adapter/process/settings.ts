@@ -10,6 +10,8 @@ export const settings = shared as Settings & {
   deferred?: string[];
   /** Whether the component imports wasi:sockets and euston:process/tls. */
   hasSockets: boolean;
+  /** Whether `node:http` opens its own connections to hosts outside the cluster. A released project keeps the node's proxy and metrics for them. */
+  connectsOutside: boolean;
   /** Whether it imports euston:process/server. */
   hasServer: boolean;
   /** Whether the image has the archive of intl/. */

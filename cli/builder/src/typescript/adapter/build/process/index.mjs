@@ -111,6 +111,7 @@ export async function buildProcess(given, layout, listing, toolchain, load, vari
     preload,
     interfaces,
     hasSockets: needsSockets || variables.includes("NODE_EXTRA_CA_CERTS"),
+    connectsOutside: packageSettings().followsProject,
     hasIntl,
     hasServer: process.env.EUSTON_WORKER !== "1",
   };

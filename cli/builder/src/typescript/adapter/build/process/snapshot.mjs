@@ -11,7 +11,7 @@ import { componentize, writeWit } from "../world.mjs";
 import { chooseLibraries, libraryFiles } from "./libraries.mjs";
 import { PASSWORD_MODULES } from "./passwords.mjs";
 
-/** @typedef {{ entry: string, directory: string, variables: string[], preload: string[], interfaces: string[], hasSockets: boolean, hasServer: boolean, hasIntl: boolean }} Settings */
+/** @typedef {{ entry: string, directory: string, variables: string[], preload: string[], interfaces: string[], hasSockets: boolean, connectsOutside: boolean, hasServer: boolean, hasIntl: boolean }} Settings */
 /** @typedef {{ names: string[], patterns: string[] }} Reads The variables that the packages read while they are evaluated. */
 
 /** @type {Reads} */

@@ -65,7 +65,7 @@ export function connect(given: Options, isSecure: boolean): HttpSocket {
     if (settings.hasSockets) policy.divert = (bytes, done) => (failure ? done(failure) : divert(socket, options, isSecure, bytes, done));
     return new HostConnection(socket, origin, policy);
   };
-  const isForHost = !settings.hasSockets || (!isLocal && IN_CLUSTER.test(host)) || unreachable.has(key);
+  const isForHost = !settings.hasSockets || (!isLocal && (!settings.connectsOutside || IN_CLUSTER.test(host))) || unreachable.has(key);
   const socket: Socket = isForHost ? Object.assign(new Socket(options).setTimeout(options.timeout ?? 0), isSecure && { encrypted: true }) : open(options, isSecure);
   if (isForHost) socket._takeDetour(detour());
   else socket._findDetour = (outcome) => (typeof outcome === "string" ? (IN_CLUSTER.test(outcome) ? detour() : undefined) : isLocal && outcome.code === "ECONNREFUSED" ? undefined : detour(outcome));
