@@ -256,6 +256,11 @@ impl Splitter {
             self.word.get_or_insert_default().extend(special);
             return;
         }
+        self.group(is_group, rest);
+    }
+
+    /// Takes the text up to the closing parenthesis, or else the closing backtick.
+    fn group(&mut self, is_group: bool, rest: &mut Rest) {
         self.push('(');
         let mut depth = 1_usize;
         for c in rest.by_ref() {
@@ -330,6 +335,12 @@ impl Splitter {
                 self.subshells -= 1;
                 self.push('(');
                 self.word.get_or_insert_default().extend(rest.next());
+            }
+            // An array's value is not known.
+            _ if self.word.as_ref().is_some_and(|word| word.ends_with('=')) => {
+                self.subshells -= 1;
+                self.push(BARE);
+                self.group(true, rest);
             }
             _ => self.end_word(),
         }

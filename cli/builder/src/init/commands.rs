@@ -316,7 +316,7 @@ fn name_unless_taken(app: &Application<'_>, step: &Step, draft: &mut Draft) {
             list(&words)
         ),
         Ok(words) => format!(
-            ", because there is one release command; run it with `euston app run -- {}`, and then `euston app restart`",
+            ", because there is one release command; run it with `euston app run -- {}`, and then `kubectl rollout restart`",
             line(&words)
         ),
         Err(reason) if step.migrates() => format!(

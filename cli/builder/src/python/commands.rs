@@ -18,12 +18,9 @@ const PROGRAMS: &[&str] = &[
 ];
 const LISTS: &[&str] = &["pyproject.toml", "Pipfile", "uv.lock", "poetry.lock"];
 
-/// The words that run a step in a pod, or why there are none.
-pub(crate) fn in_pod(tree: &Tree, step: &Step) -> Result<Vec<String>, &'static str> {
+/// The words of a step's Python program, or why there are none.
+pub(super) fn program_words(tree: &Tree, step: &Step) -> Result<Vec<String>, &'static str> {
     let (name, mut words) = (step.program(), step.local_words(tree));
-    if is_server(step) {
-        return Err("a project has one server");
-    }
     if extension(name) != "py" {
         if !(name.starts_with("python")
             || PROGRAMS.contains(&name)
@@ -34,6 +31,23 @@ pub(crate) fn in_pod(tree: &Tree, step: &Step) -> Result<Vec<String>, &'static s
         }
         words[0] = name.to_owned();
     }
+    // A pod has the project's commands only by name.
+    let script = words.get(1).filter(|path| path.contains("bin/"));
+    if let Some(own) = script.map(|path| file_name(path).to_owned())
+        && name.starts_with("python")
+        && own_module(tree, &own).is_some()
+    {
+        words.splice(..2, [own]);
+    }
+    Ok(words)
+}
+
+/// The words that run a step in a pod, or why there are none.
+pub(crate) fn in_pod(tree: &Tree, step: &Step) -> Result<Vec<String>, &'static str> {
+    if is_server(step) {
+        return Err("a project has one server");
+    }
+    let mut words = program_words(tree, step)?;
     if step.directory().as_deref() != Some("") {
         // Django's script finds its project from any directory.
         let script = step

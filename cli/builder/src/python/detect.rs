@@ -75,7 +75,10 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     let servers = launch
         .starts()
         .filter_map(|steps| start::server(tree, steps));
-    let targets = Vec::from_iter(servers.flat_map(|server| server.targets));
+    let servers = Vec::from_iter(servers);
+    let targets = Vec::from_iter(servers.iter().flat_map(|server| server.targets.clone()));
+    let scripts = servers.iter().filter(|server| !server.script.is_empty());
+    let scripts = Vec::from_iter(scripts.flat_map(|server| server.targets.clone()));
     let mut candidates = served(tree, &sources, &targets);
     // `python FILE`, `flask run` and `fastapi run` name only a file.
     let is_started = |path: &str| {
@@ -108,8 +111,14 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
         });
     // Tornado and aiohttp have factories with the same names.
     let is_uncertain = !has_server && first_framework(&sources).is_none();
-    let script = own_server::find(&sources, &targets, &launch)
-        .filter(|script| application.is_none() || is_uncertain && script.kind != GENERIC);
+    let script = own_server::find(&sources, &scripts, &launch).filter(|script| {
+        let Some((evidence, path, _)) = &application else {
+            return true;
+        };
+        // The script may configure that application before it serves it.
+        let is_guess = *evidence > Evidence::Served && *path != script.path;
+        is_uncertain && script.kind != GENERIC || !has_server && is_guess && script.is_opaque
+    });
     let (path, entry) = match &script {
         Some(script) => (script.path, script.path.to_owned()),
         None => application.map(|(_, path, attribute)| (path, format!("{path}:{attribute}")))?,

@@ -19,6 +19,8 @@ const CALLS: &[(&str, &str)] = &[
     ("uvicorn.run(", GENERIC),
     ("serve_forever(", GENERIC),
 ];
+/// The adapter serves in place of these.
+const REPLACED: &[&str] = &["app.run(", "application.run(", "uvicorn.run("];
 /// What precedes a port in code.
 const BEFORE_PORT: &[&str] = &["\"PORT\",", "'PORT',", "port=", ".listen(", "listenTCP("];
 
@@ -26,6 +28,8 @@ pub(super) struct Script<'a> {
     pub(super) path: &'a str,
     pub(super) kind: &'static str,
     pub(super) port: Option<u16>,
+    /// A start command runs it, and it calls no server for which the adapter stands.
+    pub(super) is_opaque: bool,
 }
 
 /// `targets` are the files and modules of the start commands.
@@ -50,6 +54,7 @@ pub(super) fn find<'a>(
         path,
         kind: call.map_or(GENERIC, |(_, kind)| kind),
         port: code(text).find_map(port),
+        is_opaque: started.is_some() && !REPLACED.iter().any(|call| text.contains(call)),
     })
 }
 

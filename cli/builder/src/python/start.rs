@@ -1,5 +1,6 @@
 //! Finds the server among the commands that start a Python application, and reads its options.
 
+use super::commands::{in_pod, own_module, program_words};
 use crate::launch::{Server, Step, ini_entries, is_uwsgi_command};
 use crate::shell;
 use crate::tree::{Tree, extension, file_name, join};
@@ -122,17 +123,23 @@ pub(crate) fn server(tree: &Tree, steps: &[Step]) -> Option<Server> {
     if is_server(step) {
         read_options(tree, step, &mut server);
     } else {
-        let words = super::commands::in_pod(tree, step)
-            .ok()
+        let is_own = |words: &Vec<String>| own_module(tree, &words[0]).is_some();
+        let words = (in_pod(tree, step).ok())
+            .or_else(|| program_words(tree, step).ok().filter(is_own))
             .filter(|_| !step.has_word(&["migrate", "upgrade"]))?;
         let script = words.iter().find(|word| extension(word) == "py").cloned();
         let module = step.option(&["-m"]).map(str::to_owned);
-        let own = || super::commands::own_module(tree, step.program());
+        let own = || own_module(tree, &words[0]);
         server.targets.extend(script.or(module).or_else(own));
         server.script = words;
     }
     let directory = step.directory().unwrap_or_default();
-    if !directory.is_empty() && step.option(&["--chdir"]).is_none() {
+    if !directory.is_empty() && !server.script.is_empty() {
+        server.warnings.push(format!(
+            "{}: the server starts in {directory:?}, but a pod starts at the top of the project; check its relative paths",
+            step.place
+        ));
+    } else if !directory.is_empty() && step.option(&["--chdir"]).is_none() {
         let words = [
             "gunicorn",
             server

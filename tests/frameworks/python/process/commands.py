@@ -157,6 +157,20 @@ with sqlite3.connect("db.sqlite3", timeout=9) as waiter:
     waiter.execute("INSERT INTO drafts VALUES ('second')")
 print(*(text for text, in waiter.execute("SELECT text FROM drafts")))
 """
+# A container has 64 connections.
+MANY_CONNECTIONS = """
+import concurrent.futures, contextlib, gc, sqlite3, time
+gc.disable()
+def use(seconds):
+    with contextlib.closing(sqlite3.connect("db.sqlite3")) as connection:
+        (one,) = connection.execute("SELECT 1").fetchone()
+        time.sleep(seconds)
+        with contextlib.suppress(sqlite3.OperationalError):
+            connection.execute("SELECT * FROM missing")
+        return one
+print(sum(map(use, [0] * 70)))
+print(sum(concurrent.futures.ThreadPoolExecutor(100).map(use, [3] * 100)))
+"""
 # The results are those of a file in WAL mode.
 WRITE_DURING_SNAPSHOT = """
 import sqlite3, threading
@@ -188,6 +202,7 @@ def administration(project: Project) -> None:
         with ThreadPoolExecutor(2) as pool:
             done = pool.map(lambda code: output(project.execute("admin", "python", "-c", code)), [WAIT_FOR_TRANSACTION, HOLD_TRANSACTION])
             assert list(done) == ["first second\n", ""]
+        assert output(project.execute("admin", "python", "-c", MANY_CONNECTIONS)) == "70\n100\n"
         assert "Applying auth.0001_initial... OK" in output(project.run(project.euston, "app", "run", "--", "manage.py", "migrate"))
         steps = [("Username", "ann"), ("Email", "ann@example.com"), ("Password:", "not shown"), ("(again):", "not shown"), ("successfully", "")]
         shown = converse(project, ["manage.py", "createsuperuser"], steps)

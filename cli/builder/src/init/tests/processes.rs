@@ -330,6 +330,22 @@ fn a_python_script_with_its_own_server_gets_a_protocol() {
         "Python",
         r#"port = 81; protocol = "http"; entry = "shop/__main__.py""#,
     );
+    let script = "FLAGS=(\n  'a b'\n  c\n)\nexec python /venv/bin/shop -p 81";
+    let mut files = [
+        ("shop/views.py", "app = Bottle()"),
+        ("shop/cli.py", "def main(): serve(configure())"),
+        (
+            "pyproject.toml",
+            "[project.scripts]\nshop = \"shop.cli:main\"",
+        ),
+        ("start.sh", script),
+        ("Procfile", "web: bash start.sh"),
+    ];
+    let (file, warnings) = settings(&files);
+    assert_eq!(file.args, ["shop", "-p", "81"]);
+    assert!(!warnings.concat().contains("start.sh"), "{warnings:#?}");
+    files[1].1 = "def main(): app.run()";
+    check(&files, "Bottle", r#"entry = "shop/views.py:app""#);
     let flask = [("app.py", "app = Flask()"), ("tool.py", "run_app(site)")];
     check(&flask, "Flask", r#"entry = "app.py:app""#);
     assert_eq!(settings(&flask).0.protocol, None);

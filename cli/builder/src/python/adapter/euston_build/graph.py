@@ -47,6 +47,8 @@ def parse(text: str, markers: dict[str, str]) -> Graph:
             graph.others.update([package[1]] if package else [])
             parents = set()
     graph.others -= graph.parents.keys()
+    # uv's export has no annotation for the members of a dependency group.
+    graph.parents = {name: found or {"pyproject.toml"} for name, found in graph.parents.items()}
     return graph
 
 

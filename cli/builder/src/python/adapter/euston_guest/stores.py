@@ -44,6 +44,8 @@ SQLITE_ERRORS: dict[type, str] = {
 
 def database_error(error: Any) -> sqlite3.Error:
     """The host reports only SQLite's message."""
+    # The bindings' frame and the error refer to each other, which would keep a closed connection open until a collection.
+    error.__traceback__ = None
     message = SQLITE_ERRORS.get(type(error.value)) or str(error.value.value)
     if "constraint failed" in message or "datatype mismatch" in message:
         return sqlite3.IntegrityError(message)

@@ -368,13 +368,13 @@ def test_the_named_extras_of_the_project_are_installed(project: Project, kind: s
 
 @pytest.mark.parametrize("is_locked", [True, False])
 def test_a_named_dependency_group_is_installed(project: Project, is_locked: bool) -> None:
-    for name in ("queue", "wire", "mail"):
+    for name in ("queue", "wire", "mail", "gunicorn"):
         project.index.add(name)
-    project.declare("queue", more="[dependency-groups]\nNet = ['wire']\nsend = ['mail']")
+    project.declare("queue", more="[dependency-groups]\nNet = ['wire', 'gunicorn']\nsend = ['mail']")
     if is_locked:
         project.lock()
     assert project.resolve() == "queue1"
-    assert project.resolve(extras=["net"]) == "queue1 wire1"
+    assert project.resolve(extras=["net"]) == "queue1 wire1" and "tools: gunicorn" in project.said
 
 
 def test_extras_are_refused_beside_a_list_of_requirements(project: Project) -> None:

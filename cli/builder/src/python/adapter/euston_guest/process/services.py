@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import http.client
 import itertools
 import re
@@ -28,6 +29,8 @@ T = TypeVar("T")
 # As long as a transaction waits for another one in the node.
 LOCK_SECONDS = 10
 PUBLISH_SECONDS = 30
+# The node's limit for a container, and how long it waits for a free connection.
+CONNECTIONS_MAX, OPEN_SECONDS = 64, 30
 NUMBERS = itertools.count()
 READS = ("SELECT", "VALUES", "EXPLAIN")
 # These belong to one connection, so they need not wait for another one's transaction.
@@ -49,12 +52,20 @@ class Session(stores.Database):
     """
 
     in_transaction: "weakref.WeakSet[Session]" = weakref.WeakSet()
+    opened: "weakref.WeakSet[Session]" = weakref.WeakSet()
     # It is held from the check for an obstacle to the call of the node, and notified when an obstacle ends.
     turn = threading.Condition()
 
     def __init__(self, label: str) -> None:
-        enter_trace()
-        super().__init__(label)
+        if len(self.opened) >= CONNECTIONS_MAX:
+            gc.collect()
+        with self.turn:
+            # The node's own wait would block the threads that can close one.
+            if not self.turn.wait_for(lambda: len(self.opened) < CONNECTIONS_MAX, OPEN_SECONDS):
+                raise sqlite3.OperationalError(f"too many database connections are open; a container has {CONNECTIONS_MAX}")
+            enter_trace()
+            super().__init__(label)
+            self.opened.add(self)
         self.label = label
         self.is_read_only = self.is_pending = False
         # Identifies its open transaction.
@@ -185,6 +196,7 @@ class Session(stores.Database):
 
     def close(self) -> None:
         with self.turn:
+            self.opened.discard(self)
             self.ended()
             # Its finalizer closes it, unless the garbage collector already has.
             del self.connection
