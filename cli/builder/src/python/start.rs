@@ -279,6 +279,11 @@ fn read_options(tree: &Tree, step: &Step, server: &mut Server) {
             key => lost.push(key.to_owned()),
         }
     }
+    let has = |names: &[&str]| options.iter().any(|(key, _)| names.contains(&key.as_str()));
+    if has(&["preload"]) || name == "uwsgi" && !has(&["lazy-apps", "lazy"]) {
+        let is_asgi = |(_, value): &(String, String)| value.contains("UvicornWorker");
+        merge_workers(place, options.iter().any(is_asgi), server);
+    }
     let has_subcommand = matches!(name, "flask" | "fastapi");
     for word in operands
         .iter()
@@ -321,6 +326,20 @@ fn read_options(tree: &Tree, step: &Step, server: &mut Server) {
             lost.join(", ").escape_debug()
         ));
     }
+}
+
+/// Forked workers share the results of one import, such as a random key, which separate processes would not.
+fn merge_workers(place: &str, is_asgi: bool, server: &mut Server) {
+    let Some(count) = server.workers.filter(|count| *count > 1) else {
+        return;
+    };
+    server.workers = Some(1);
+    if !is_asgi {
+        server.threads = Some(count.saturating_mul(server.threads.unwrap_or(1)));
+    }
+    server.warnings.push(format!(
+        "{place}: the server forks its workers after one import, so they become one process; if each may import the application itself, set `workers = {count}` under [sandbox]"
+    ));
 }
 
 fn settings_warning(path: &str) -> String {

@@ -59,6 +59,7 @@ exit(f"lost {(id(bytes(3 << 20)) - id(blocks[-1]) - (3 << 20)) // 100_000} block
 OWN = [
     (["python", "-c", LEAK], 1, "lost 0 blocks"),
     (["python", "-c", "import os, time; os.environ['TZ'] = 'Mars/Base'; time.tzset(); exit(time.timezone)"], 0, "local time is UTC, because"),
+    (["python", "-c", "import signal; signal.raise_signal(signal.SIGTERM)"], 143, ""),
     (["sh", "-c", "true"], 127, "sh: command not found"),
     (["gunicorn", "--certfile=a.pem", "web:app"], 2, "'certfile' is not supported"),
     (["gunicorn", "-w4", "web:app"], 1, "gets no requests"),

@@ -97,7 +97,8 @@ fn the_options_of_a_server_become_settings_or_warnings() {
         ("web: gunicorn --workers=99 -t 5 -e A=1 -b 0.0.0.0:5000 a", r#"Some(5000) Some(32) [] [("A", "1")]"#, &["taken over: t.", "at most 32"]),
         ("web: gunicorn -c conf.py a", "None None [] []", &["conf.py"]),
         ("web: uvicorn a:b --root-path=/api", r#"None None ["uvicorn", "a:b", "--root-path", "/api"] []"#, &[]),
-        ("web: uwsgi server.ini", "None Some(2) [] []", &["harakiri"]),
+        ("web: uwsgi server.ini", "None None [] []", &["`workers = 2`", "harakiri"]),
+        ("web: uwsgi --lazy-apps --processes 2 --module a", "None Some(2) [] []", &[]),
         ("web: bin/start", r#"None Some(3) [] [("MODE", "fast")]"#, &["script: ID."]),
         ("FROM a\nENV WEB_CONCURRENCY=2 PORT=81 PIP_X=1\nEXPOSE 81 82\nCMD gunicorn a", "Some(81) Some(2) [] []", &["port 82"]),
     ];
@@ -119,6 +120,7 @@ fn a_wsgi_application_keeps_its_threads() {
         ("", Some(4), &[]),
         ("web: gunicorn a", None, &[]),
         ("web: gunicorn --threads 8 a", Some(8), &[]),
+        ("web: gunicorn -w 3 --threads 2 --preload a", Some(6), &["forks its workers"]),
         ("web: gunicorn --threads $N a", None, &["number of threads"]),
         ("web: uwsgi --module a --threads 999", Some(256), &["at most 256"]),
         ("web: waitress-serve a:b", Some(4), &[]),

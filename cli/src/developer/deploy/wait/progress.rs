@@ -89,19 +89,18 @@ pub(crate) fn of_deployment(
     let active = pods.iter().filter(|pod| is_active_in(pod, newest));
     let (ready, unready): (Vec<_>, Vec<_>) =
         active.partition(|pod| condition(pod, "Ready", "True").is_some());
+    let problem = unready.iter().copied().find_map(pod_problem);
+    let problem = problem.or(creation_problem(newest));
+    let starting = unready.iter().copied().find_map(why_starting);
     if let Some(checking) = check(deployment, canary::CHECKING) {
-        let problem = unready.into_iter().find_map(pod_problem);
-        let problem = problem.or(creation_problem(newest));
-        return problem.unwrap_or(Progress::Pending(text(&checking["message"]).into()));
+        let state = starting.unwrap_or_else(|| text(&checking["message"]).into());
+        return problem.unwrap_or(Progress::Pending(state));
     }
     let wanted = number(&deployment["spec"]["replicas"]);
     if (ready.len() as i64) < wanted {
-        return (unready.into_iter().find_map(pod_problem))
-            .or(creation_problem(newest))
-            .unwrap_or(Progress::Pending(format!(
-                "{} of {wanted} pods are ready",
-                ready.len()
-            )));
+        let count = format!("{} of {wanted} pods are ready", ready.len());
+        let state = Vec::from_iter([count].into_iter().chain(starting)).join("; ");
+        return problem.unwrap_or(Progress::Pending(state));
     }
     let is_switched = |slices: &[Value]| {
         let endpoints = slices.iter().flat_map(|slice| items(&slice["endpoints"]));
@@ -155,6 +154,13 @@ pub(crate) fn of_job(job: &Value, pods: &[Value]) -> Progress {
         }
         None => Progress::Pending("waiting for the pods to start".into()),
     }
+}
+
+/// For a pod that is not ready.
+fn why_starting(pod: &Value) -> Option<String> {
+    let name = text(&pod["metadata"]["name"]);
+    (pod["status"]["phase"] == "Running")
+        .then(|| format!("pod {name} runs, but does not serve yet; see `kubectl logs {name}`"))
 }
 
 fn creation_problem(set: &Value) -> Option<Progress> {
@@ -224,6 +230,17 @@ mod tests {
             let pod = json!({"metadata": {"name": "web"}, "status": status});
             assert_eq!(pod_problem(&pod).as_ref(), expect, "{state} {last}");
         }
+    }
+
+    #[test]
+    fn a_check_names_the_pod_that_does_not_serve() {
+        let conditions = [json!({"type": canary::CONDITION, "reason": canary::CHECKING})];
+        let deployment = json!({"metadata": {"uid": "web"}, "status": {"conditions": conditions}});
+        let set = json!({"metadata": {"uid": "new", "ownerReferences": [{"uid": "web"}]}});
+        let metadata = json!({"name": "web-1", "ownerReferences": [{"uid": "new"}]});
+        let pod = json!({"metadata": metadata, "status": {"phase": "Running"}});
+        let found = format!("{:?}", of_deployment(&deployment, &[set], &[pod], None));
+        assert!(found.starts_with("Pending(\"pod web-1 runs"), "{found}");
     }
 
     #[test]

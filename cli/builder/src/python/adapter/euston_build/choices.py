@@ -75,5 +75,5 @@ def parse(text: str) -> Choices:
         raise BuildError(f"cannot read EUSTON_PACKAGES: {error}") from None
     for verb, named in others.items():
         if both := named.intersection(choices.omit):
-            raise BuildError(f"{TABLE} both omits and {verb} {', '.join(sorted(both))}")
+            raise BuildError(f"{TABLE} both omits and {verb} {', '.join(sorted(both))}; keep each name in only one list")
     return choices

@@ -28,6 +28,7 @@ ACCELERATORS = {
     "brotli": {"aiohttp", "httpx", "urllib3", "whitenoise"},
     "hiredis": {"redis"},
     "libvalkey": {"valkey"},
+    "pillow-heif": {"willow"},
     "zstandard": {"httpx", "urllib3"},
 }
 # Applications list these for their clients, and do not import them.

@@ -62,14 +62,24 @@ def alarm(seconds: int, /) -> int:
     return max(round(left), 1) if left else 0
 
 
+def exit_if_fatal(number: int) -> None:
+    """libc's default action would trap."""
+    if number in (signal.SIGTERM, signal.SIGKILL, signal.SIGHUP, signal.SIGINT) and _signal.getsignal(number) in (signal.SIG_DFL, None):
+        os._exit(128 + number)
+
+
 def kill(pid: int, number: int, /) -> None:
     require_sandbox("sends a signal")
     if pid not in (0, os.getpid()):
         raise ProcessLookupError(errno.ESRCH, os.strerror(errno.ESRCH))
-    if number in (signal.SIGTERM, signal.SIGKILL, signal.SIGHUP, signal.SIGINT) and _signal.getsignal(number) in (signal.SIG_DFL, None):
-        os._exit(128 + number)
+    exit_if_fatal(number)
     if number:
         NATIVE.send_signal(number)
+
+
+def raise_signal(number: int, /) -> None:
+    exit_if_fatal(number)
+    _signal.raise_signal(number)
 
 
 def pause() -> None:
@@ -88,6 +98,7 @@ def patch_signal(module: Any) -> None:
 
     # Every signal interrupts a wait, and Python then repeats the call.
     module.siginterrupt = lambda signalnum, flag, /: None
+    module.raise_signal = raise_signal
     module.valid_signals = lambda: set(module.Signals)
     vars(module).update(signal=signal, alarm=alarm, setitimer=setitimer, getitimer=getitimer, pause=pause, ITIMER_REAL=ITIMER_REAL, ItimerError=ItimerError)
 
