@@ -38,17 +38,19 @@ def parse(text: str, markers: dict[str, str]) -> Graph:
     """A package in a directory has no name in this format, so it appears only as the start of chains."""
     graph = Graph()
     parents: set[str] = set()
-    for line in text.splitlines():
+    lines = text.splitlines()
+    for line, following in zip(lines, [*lines[1:], ""]):
         if source := SOURCE.fullmatch(line):
             parents.update(parent_of(source[1]))
         elif (package := PACKAGE.fullmatch(line.rstrip())) and applies(package[2], markers):
             parents = graph.parents.setdefault(package[1], set())
+            # uv's export has no annotation for the members of a dependency group.
+            if not SOURCE.fullmatch(following):
+                parents.add("pyproject.toml")
         else:
             graph.others.update([package[1]] if package else [])
             parents = set()
     graph.others -= graph.parents.keys()
-    # uv's export has no annotation for the members of a dependency group.
-    graph.parents = {name: found or {"pyproject.toml"} for name, found in graph.parents.items()}
     return graph
 
 
