@@ -45,6 +45,7 @@ PROGRAMS = [
     "import importlib.util, os, pkgutil; print(os.path.basename(importlib.util.find_spec('flask').origin), len(pkgutil.get_data('certifi', 'core.py')) > 0)",
     "import logging; print(0 <= logging.makeLogRecord({}).relativeCreated < 9000)",
     "import socket as s; a, b = s.socketpair(); a.shutdown(1); b.settimeout(9); print(b.recv(1), b.send(b'x'), a.recv(1), s.SHUT_RDWR)",
+    "import socket as s; a = s.socket(); a.bind(('', 0)); print(s.getnameinfo((a.getsockname()[0], 80), s.NI_NUMERICHOST | s.NI_NUMERICSERV))",
     "import socket as s\nfor a in (None, 1, s.AF_INET, 0, 0, s.AI_PASSIVE), ('localhost', 1, 0, 0, 0, s.AI_NUMERICHOST), ('::1', 1, s.AF_INET):\n try: print(s.getaddrinfo(*a)[0][4])\n except s.gaierror: print('none')",
 ]
 # The distance between two large blocks shows what was allocated between them.

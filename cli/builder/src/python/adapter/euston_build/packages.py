@@ -162,7 +162,14 @@ def remove_unused(root: Path) -> None:
     for name in ("bin", "include", "share", ".lock"):
         remove(root / name)
     for path in [path for path in root.rglob("*") if path.suffix in UNUSED and path.is_file()]:
-        path.unlink()
+        if not is_read_by_module(path):
+            path.unlink()
+
+
+def is_read_by_module(source: Path) -> bool:
+    """A module that uses cffi may read C code when it is imported, as those of Autobahn do."""
+    texts = (path.read_bytes() for path in source.parent.glob("*.py") if path.is_file())
+    return source.suffix in (".c", ".h") and any(b"cffi" in text and source.name.encode() in text for text in texts)
 
 
 def is_optional(extension: Path) -> bool:

@@ -388,3 +388,10 @@ def test_psutil_is_left_out_with_a_warning(project: Project) -> None:
     project.index.add("psutil", native=True)
     project.declare("queue")
     assert project.resolve() == "queue1" and "requires queue, which requires psutil" in project.said
+
+
+def test_c_code_stays_only_if_a_module_reads_it(tmp_path: Path) -> None:
+    for name, text in {"fast.py": "import cffi; open('read.c')", "read.c": "", "other.c": ""}.items():
+        (tmp_path / name).write_text(text)
+    packages.remove_unused(tmp_path)
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["fast.py", "read.c"]

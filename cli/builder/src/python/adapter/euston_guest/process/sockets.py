@@ -11,6 +11,8 @@ from .native import NATIVE
 
 # Programs often pass the numbers of Linux, which are the indices here.
 DIRECTIONS = _socket.SHUT_RD, _socket.SHUT_WR, _socket.SHUT_RDWR
+# That of wasi-libc, which refuses such a socket.
+AF_UNIX = 3
 
 
 def is_own_server() -> bool:
@@ -55,6 +57,14 @@ def require_numeric(host: Any, port: Any, flags: int) -> None:
         raise _socket.gaierror(_socket.EAI_NONAME, "Name or service not known") from None
 
 
+def getnameinfo(address: Any, flags: int, /) -> tuple[str, str]:
+    """libc has none. An address has no name, so the result is numeric."""
+    require_numeric(address[0], None, _socket.AI_NUMERICHOST)
+    if flags & _socket.NI_NAMEREQD:
+        raise _socket.gaierror(_socket.EAI_NONAME, "Name or service not known")
+    return address[0], str(address[1])
+
+
 def patch_socket(module: Any) -> None:
     resolve, create = module.getaddrinfo, module.socket.__init__
 
@@ -87,7 +97,9 @@ def patch_socket(module: Any) -> None:
 
     module.socketpair = socketpair
     module.getaddrinfo, module.gethostbyname = getaddrinfo, gethostbyname
-    module.dup = os.dup
+    # Twisted's reactors, and so Daphne, cannot be imported without this name.
+    module.AF_UNIX = AF_UNIX
+    module.dup, module.getnameinfo = os.dup, getnameinfo
     module.gethostname = lambda: os.environ.get("HOSTNAME", "localhost")
     module.socket.__init__, module.socket.getsockname = initialize, getsockname
     module.socket.bind, module.socket.shutdown = bind, shutdown
