@@ -205,6 +205,19 @@ test("SvelteKit's Node.js adapter is there only during the build", async () => {
   assert.deepEqual([project.read("built"), project.read("package.json")], ["1.0.0\n", JSON.stringify(manifest)]);
 });
 
+test("an adapter-auto that does not know the Node.js adapter gets it under another name", async () => {
+  responses.set("/@sveltejs%2fadapter-node", responses.get("/plain"));
+  const build = `test "$GITHUB_ACTION_REPOSITORY" = Azure/static-web-apps-deploy && node -p 'require("svelte-adapter-azure-swa")' > built`;
+  const project = new Project({ "package.json": { scripts: { build } }, "svelte.config.js": 'import "@sveltejs/adapter-auto";' });
+  write(join(project.directory, "node_modules/@sveltejs"), {
+    "adapter-auto/package.json": { type: "module" },
+    "adapter-auto/adapters.js": 'export const adapters = [{ module: "svelte-adapter-azure-swa", version: "0.13" }];',
+    "kit/package.json": { version: "1.30.4" },
+  });
+  await project.succeed(`node "${ADAPTER}run-build.mjs" && test ! -e node_modules/svelte-adapter-azure-swa`, following());
+  assert.equal(project.read("built"), "1.1.0\n");
+});
+
 test("an entry belongs to its workspace's package, and not to a build's output", (context) => {
   const packages = ["apps/api", "apps/api/dist", "apps/api/.output", "server", "src"].map((path) => [`${path}/package.json`, {}]);
   const project = new Project({ "package.json": { workspaces: { packages: ["apps/*"] } }, ...Object.fromEntries(packages), "server/yarn.lock": "", "apps/api/dist/yarn.lock": "" });

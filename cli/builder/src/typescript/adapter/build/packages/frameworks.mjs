@@ -3,13 +3,21 @@
 import { cpSync, existsSync, mkdirSync, readdirSync, realpathSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
-import { networkOptions, NPM_OPTIONS, readIfPresent, run } from "../install.mjs";
+import { manifestIn, networkOptions, NPM_OPTIONS, readIfPresent, run } from "../install.mjs";
 import { BuildError, say } from "../report.mjs";
 import { ancestors, dependenciesOf } from "./workspace.mjs";
 
 /** @typedef {(variables: Record<string, string>) => void} Build Runs the script with further variables. */
 
 const NODE_ADAPTER = "@sveltejs/adapter-node";
+/**
+ * The variables that make adapter-auto import a module. Its older releases do not know the Node.js adapter, so they get it under another name.
+ * @type {{ module: string, variables: Record<string, string> }[]}
+ */
+const PLATFORMS = [
+  { module: NODE_ADAPTER, variables: { GCP_BUILDPACKS: "1" } },
+  { module: "svelte-adapter-azure-swa", variables: { GITHUB_ACTION_REPOSITORY: "Azure/static-web-apps-deploy" } },
+];
 
 /** @param {string} name @param {string} directory */
 function findPackage(name, directory) {
@@ -59,21 +67,30 @@ function installNodeAdapter(directory, root, version) {
   return join(prefix, "node_modules", NODE_ADAPTER);
 }
 
-/** adapter-auto chooses the Node.js adapter in Google's buildpacks, and would add it to package.json if it did not find it. @param {string} directory @param {string} root @param {string} auto Its directory. @param {Build} build */
+/** The newest major version of the Node.js adapter that accepts the project's SvelteKit. @param {string} directory */
+function nodeAdapterVersion(directory) {
+  const [major, minor] = String(manifestIn(findPackage("@sveltejs/kit", directory) ?? directory)?.version).split(".").map(Number);
+  return major < 2 ? "1" : major === 2 && minor < 4 ? "3" : "5";
+}
+
+/** adapter-auto imports the adapter of the platform that it detects, and would add that to package.json if it did not find it. @param {string} directory @param {string} root @param {string} auto Its directory. @param {Build} build */
 async function buildSvelteKit(directory, root, auto, build) {
   /** @type {{ adapters: { module: string, version?: string }[] }} */
   const { adapters } = await import(pathToFileURL(join(auto, "adapters.js")).href);
-  const version = adapters.find(({ module }) => module === NODE_ADAPTER)?.version;
-  if (!version) throw new BuildError(`this release of @sveltejs/adapter-auto cannot build a server for Node.js; update it, or use ${NODE_ADAPTER}`);
-  const link = join(directory, "node_modules", NODE_ADAPTER);
-  const found = findPackage(NODE_ADAPTER, directory);
-  if (found && !realpathSync(found).includes("/.euston-sveltekit/")) return build({ GCP_BUILDPACKS: "1" });
-  const installed = installNodeAdapter(directory, root, version);
+  const platform = PLATFORMS.find((one) => adapters.some(({ module }) => module === one.module));
+  if (!platform) throw new BuildError(`this release of @sveltejs/adapter-auto cannot build a server for Node.js; update it, or use ${NODE_ADAPTER}`);
+  const own = (/** @type {string} */ name) => [findPackage(name, directory)].find((path) => path && !realpathSync(path).includes("/.euston-sveltekit/"));
+  if (own(platform.module)) {
+    if (platform.module === NODE_ADAPTER) return build(platform.variables);
+    throw new BuildError(`this release of @sveltejs/adapter-auto cannot build a server for Node.js while ${platform.module} is installed; update it, or use ${NODE_ADAPTER}`);
+  }
+  const installed = installNodeAdapter(directory, root, adapters.find(({ module }) => module === NODE_ADAPTER)?.version ?? nodeAdapterVersion(directory));
+  const link = join(directory, "node_modules", platform.module);
   mkdirSync(dirname(link), { recursive: true });
   rmSync(link, { force: true });
   symlinkSync(installed, link);
   try {
-    build({ GCP_BUILDPACKS: "1" });
+    build(platform.variables);
   } finally {
     rmSync(link, { force: true });
   }
