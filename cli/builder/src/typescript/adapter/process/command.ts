@@ -50,6 +50,14 @@ const RUNNERS = ["node", "tsx", "ts-node"];
 const IMPLIED_OPTIONS = ["--enable-source-maps", "--experimental-strip-types", "--experimental-transform-types", "--transpile-only", "--experimental-sqlite", "--experimental-modules", "--experimental-json-modules", "--experimental-specifier-resolution"];
 const NO_ENV_FILE = "the deployment sets the variables";
 const REPLACED_OPTIONS: Record<string, string> = { "--env-file": NO_ENV_FILE, "--env-file-if-exists": NO_ENV_FILE, "--max-old-space-size": "the container's memory limit applies" };
+/** Programs that read a file of variables, and then run a command. `files` are the options that choose the file. */
+const ENV_LOADERS: Record<string, { files: string[]; flags: string[] }> = {
+  "env-cmd": { files: ["-f", "--file", "-r", "--rc-file", "-e", "--environments"], flags: ["--fallback", "--no-override", "--silent", "--verbose"] },
+  dotenv: { files: ["-e", "-c"], flags: ["-o", "--override", "--no-expand"] },
+  dotenvx: { files: ["-f", "--env-file", "--convention"], flags: ["run", "-o", "--overload", "-q", "--quiet"] },
+};
+/** The build has compiled TypeScript, and applied the `paths` of tsconfig.json. */
+const IMPLIED_PRELOADS = [...RUNNERS, "tsconfig-paths"];
 /** The options with which each manager chooses a package. */
 const PACKAGE_OPTIONS: Record<string, string[]> = { npm: ["-w", "--workspace", "--prefix"], pnpm: ["-F", "--filter", "-C", "--dir"], yarn: ["workspace", "--cwd"] };
 const SCRIPT_DEPTH_MAX = 8;
@@ -94,7 +102,7 @@ function fromNode(words: string[], project: Place): Command {
     const value = attached ?? words.shift();
     if (value === undefined) throw new CommandError(`node: ${option} requires an argument`);
     if (/^--?[ep]/.test(option)) return { program: { code: value, prints: /^--?p/.test(option) }, args: words.slice(Number(words[0] === "--")), preloads, variables: [], directory: project.directory };
-    if (!RUNNERS.includes(value.split("/")[0])) preloads.push(value);
+    if (!IMPLIED_PRELOADS.includes(value.split("/")[0])) preloads.push(value);
   }
   if (words.length === 0) throw new CommandError("node: name a script, or pass code with -e; there is no REPL");
   return { ...fromFile(words, project), preloads };
@@ -125,9 +133,24 @@ function fromScript(words: string[], project: Place, depth: number): Command {
   return withVariables({ ...project.packageVariables, npm_lifecycle_event: name }, fromWords([...split, ...args.filter((_, index) => index !== args.indexOf("--"))], project, depth + 1));
 }
 
+/** The command that one of `ENV_LOADERS` runs. */
+function withoutLoader(name: string, words: string[], project: Place): string[] {
+  const { files, flags } = ENV_LOADERS[name];
+  while (words[0]?.startsWith("-") || flags.includes(words[0])) {
+    const [option, attached] = (words.shift() as string).split(/=(.*)/s) as [string, string?];
+    if (option === "--") break;
+    if (!files.includes(option) && !flags.includes(option)) throw new CommandError(`${name}: the option ${option} is not supported`);
+    if (files.includes(option) && attached === undefined && !words[0]?.startsWith("-")) words.shift();
+  }
+  if (words.length === 0) throw new CommandError(`${name}: name a command`);
+  project.warn?.(`${name} has no effect: ${NO_ENV_FILE}`);
+  return words;
+}
+
 function fromWords([first, ...rest]: string[], project: Place, depth: number): Command {
   if (RUNNERS.includes(first)) return fromNode(rest, project);
   if (["npm", "yarn", "pnpm"].includes(first)) return fromScript(...selectPackage(first, rest, project), depth);
+  if (Object.hasOwn(ENV_LOADERS, first)) return fromWords(withoutLoader(first, rest, project), project, depth);
   const assignment = /^([a-z_]\w*)=(.*)$/is.exec(first);
   if (rest.length > 0 && (assignment || ["npx", "env", "cross-env"].includes(first))) {
     const command = fromWords(rest, project, depth);

@@ -107,6 +107,19 @@ test("a command that would run only in part is refused", () => {
   }
 });
 
+test("a loader of .env files is skipped with a warning", () => {
+  const warnings: string[] = [];
+  const project = { entry: "", bins: {}, scripts: { orm: "env-cmd -- ts-node -r tsconfig-paths/register a.js" }, find: (path: string) => path, warn: (line: string) => warnings.push(line) };
+  const lines = ["npm run orm -- -f", "env-cmd -f .env.a --silent node a.js -f", "dotenv -e .env -c -- tsx a.js -f", "dotenvx run --env-file=.env -- node a.js -f"];
+  for (const line of lines) {
+    const { program, args, preloads } = interpret(line.split(" "), project);
+    assert.deepEqual([program, args, preloads], [{ id: "a.js" }, ["-f"], []], line);
+  }
+  assert.deepEqual(warnings, ["env-cmd", "env-cmd", "dotenv", "dotenvx"].map((name) => `${name} has no effect: the deployment sets the variables`));
+  assert.throws(() => interpret("dotenv -v A=b -- node a.js".split(" "), project), /-v is not supported/);
+  assert.throws(() => interpret(["env-cmd", "--"], project), /name a command/);
+});
+
 test("a script starts in the package that its manager's option names", () => {
   const members = [{ directory: "apps/api", scripts: { start: "node a.js -w", again: "npm start" }, packageVariables: { npm_package_name: "@shop/api" } }];
   const project = { entry: "apps/api/a.js", bins: {}, scripts: { start: "npm run again -w apps/api" }, members, find: (path: string) => path };

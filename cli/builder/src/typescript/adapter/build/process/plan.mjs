@@ -132,8 +132,8 @@ export async function plan(graph, entry, layout, commands) {
   const installed = Object.keys(merged("dependencies", "optionalDependencies")).filter((name) => !BUILD_TOOLS.test(name) && name !== graph.server?.framework);
   const devDependencies = merged("devDependencies");
   const importerOf = (/** @type {string} */ name) => join(running.findLast((one) => Object.hasOwn(dependenciesOf(one), name))?.directory ?? ".", "package.json");
-  // The runtime treats these as `node`.
-  for (const runner of ["tsx", "ts-node"]) words.delete(runner);
+  // The runtime treats the first two as `node`, and skips the others.
+  for (const runner of ["tsx", "ts-node", "env-cmd", "dotenvx"]) words.delete(runner);
 
   const allBins = [...installed, ...Object.keys(devDependencies), ...(graph.server ? [graph.server.framework] : [])].flatMap((name) => binsOf(name, importerOf(name)).filter(([command, file]) => words.has(command) || (installed.includes(name) && isSmall(file))));
   const bins = Object.fromEntries(allBins.filter(([, file]) => !graph.listing.whyRefused(file)));
