@@ -11,17 +11,16 @@ import { type Given, type Options, optionsOf, throwIfAborted } from "./descripto
 import { hasCode } from "./errors.ts";
 import { at, type Path, textOf, working } from "./mounts.ts";
 import { encoded, entriesOf } from "./paths.ts";
+import { ScanBudget } from "./scan-budget.ts";
 import { DEVICE, statusOf, toStats } from "./stats.ts";
 
 type Listener = (...args: unknown[]) => unknown;
 /** By the name that an event has. */
 type Listing = Map<string, Status>;
 
-const [PAUSE_MILLISECONDS_MIN, PAUSE_MILLISECONDS_MAX] = [200, 5000];
-/** After a slow scan, the pause is this many times as long, so that a watcher of many files takes little of the process's time. */
-const PAUSE_PER_SCAN = 50;
 const [S_IFMT, S_IFDIR] = [0o170000, 0o40000];
 const ABSENT: Status = { ...DEVICE, links: 0n, mode: 0 };
+const budget = new ScanBudget();
 
 const isDirectory = ({ mode }: Status): boolean => (mode & S_IFMT) === S_IFDIR;
 const differ = (a: Status, b: Status): boolean => a.inode !== b.inode || a.size !== b.size || a.mode !== b.mode || a.modified !== b.modified || a.changed !== b.changed;
@@ -112,7 +111,7 @@ class FSWatcher extends Poller {
   #scan(): void {
     const start = now();
     this.#listing = list(this.#path, this.#options.recursive === true);
-    this._schedule(Math.min(Math.max(PAUSE_PER_SCAN * (now() - start), PAUSE_MILLISECONDS_MIN), PAUSE_MILLISECONDS_MAX));
+    this._schedule(budget.pauseAfter(this, now() - start));
   }
 
   protected _poll(): void {
@@ -128,6 +127,7 @@ class FSWatcher extends Poller {
   }
 
   close(): void {
+    budget.release(this);
     this._stop("close");
   }
 }
