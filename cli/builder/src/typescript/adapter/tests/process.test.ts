@@ -7,11 +7,13 @@ import net from "node:net";
 import { test } from "node:test";
 import tls from "node:tls";
 import initSqlJs from "sql.js";
+import { ScanBudget } from "../node/fs/scan-budget.ts";
 import { interpret, splitWords } from "../process/command.ts";
 import { Deadlines } from "../process/deadlines.ts";
 import { formatHeaders } from "../process/headers.ts";
 import { isIP } from "../process/network/addresses.ts";
 import { checkServerIdentity, describeCertificate } from "../process/network/certificate.ts";
+import { permitsAllSuites, TLS12_SUITES, TLS13_SUITES, UNUSED_KEYWORDS } from "../process/network/ciphers.ts";
 import { searchParamsOf } from "../process/search-params.ts";
 import { adviceFor } from "../process/sqlite/advice.ts";
 import { parseStatements } from "../process/sqlite/text.ts";
@@ -38,6 +40,16 @@ test("the first deadline is the earliest", () => {
   }
 });
 
+test("the watchers of files pause by the time that they take together", () => {
+  const [budget, watchers] = [new ScanBudget(), Array.from({ length: 40 }, () => ({}))];
+  const round = (duration: number): number[] => watchers.map((watcher) => budget.pauseAfter(watcher, duration));
+  assert.equal(round(0.5)[0], 200);
+  assert.deepEqual(new Set(round(0.5)), new Set([1000]));
+  assert.equal(round(10).at(-1), 5000);
+  for (const watcher of watchers.slice(1)) budget.release(watcher);
+  assert.equal(budget.pauseAfter(watchers[0], 0.5), 200);
+});
+
 test("a URL's parameters equal those of Node.js", () => {
   const parts = ["a", "b", "=", "&", "+", " ", "%", "%2", "%41", "%C3", "%AB", "%ff", "ë", "\ud800", "'", "~", "*", "?"];
   for (let round = 0; round < ROUNDS; round++) {
@@ -59,6 +71,18 @@ test("addresses and names are judged as in Node.js", () => {
     const host = pick([name(["a", "b"]), "1.2.3.4"]);
     const cert = { subject: { CN: name(["a", "*"]) }, subjectaltname: pick([undefined, "IP Address:1.2.3.4", "DNS:1.2.3.4", `DNS:${name(["A", "*", "a.*"])}, DNS:b.b`]) };
     assert.equal(!checkServerIdentity(host, cert), !tls.checkServerIdentity(host, cert as never), JSON.stringify([host, cert]));
+  }
+});
+
+test("a list of ciphers is accepted only if OpenSSL finds all of the host's suites in it", () => {
+  const common = ["DEFAULT:!aNULL:!eNULL:!LOW:!EXPORT:!SSLv2:!MD5", `HIGH:!${UNUSED_KEYWORDS.join(":!")}`, [...TLS13_SUITES, ...TLS12_SUITES].join(":")];
+  for (const list of common) assert.ok(permitsAllSuites(list), list);
+  for (const list of ["a", "HIGH:!AES128", "HIGH:@SECLEVEL=4", `HIGH:${TLS13_SUITES[1]}`, TLS12_SUITES[0], 1]) assert.ok(!permitsAllSuites(list), String(list));
+  const terms = ["DEFAULT", "ALL", "HIGH", "RSA", "+AES", "ECDHE+AESGCM", "!aRSA", "-CHACHA20", "!SHA384", "!SHA", "-kRSA", "@STRENGTH", TLS12_SUITES[0]];
+  const lists = Array.from({ length: ROUNDS / 30 }, () => Array.from({ length: 1 + random(3) }, () => pick(terms)).join(":"));
+  for (const list of [...common, ...lists.filter(permitsAllSuites)]) {
+    const found = execFileSync("openssl", ["ciphers", "--", list], { encoding: "utf8" }).trim().split(":");
+    assert.deepEqual(TLS12_SUITES.filter((suite) => !found.includes(suite)), [], list);
   }
 });
 

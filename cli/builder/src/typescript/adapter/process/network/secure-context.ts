@@ -4,6 +4,7 @@ import { Context, type Failure, type Session, type Settings, type Verification }
 import { readFileSync } from "node:fs";
 import type { SecureContextOptions } from "node:tls";
 import { codedError } from "../../node/http-message.ts";
+import { permitsAllSuites } from "./ciphers.ts";
 import { needSockets } from "./tcp.ts";
 
 const SYSTEM_ROOTS = "/etc/ssl/certs/ca-certificates.crt";
@@ -51,8 +52,9 @@ export class SecureContext {
   readonly #settings: Omit<Settings, "verify" | "alpn" | "roots"> & { roots?: string };
 
   constructor(options: SecureContextOptions = {}) {
-    const unsupported = UNSUPPORTED_OPTIONS.find((name) => (options as Record<string, unknown>)[name]);
+    const unsupported = UNSUPPORTED_OPTIONS.find((name) => name !== "ciphers" && (options as Record<string, unknown>)[name]);
     if (unsupported) throw codedError("ENOTSUP", `the TLS option ${unsupported} is not supported`);
+    if (options.ciphers && !permitsAllSuites(options.ciphers)) throw codedError("ENOTSUP", "the TLS option ciphers is supported only if it permits all of the node's suites: ECDHE with AES-GCM or ChaCha20");
     const method = options.secureProtocol?.replace(/(_client)?_method$/, "").replace("_", ".").replace(/^(TLS|SSLv23)$/, "");
     const range = [method || options.minVersion || defaults.DEFAULT_MIN_VERSION, method || options.maxVersion || defaults.DEFAULT_MAX_VERSION];
     const [min, max] = range.map((version) => VERSIONS.indexOf(version));
