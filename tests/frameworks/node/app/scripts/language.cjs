@@ -48,6 +48,16 @@ module.exports = {
     const logged = made().map((error) => JSON.parse(JSON.stringify(error, Object.getOwnPropertyNames(error))).stack.split("\n")[0]);
     return [made().map((error) => Reflect.ownKeys(error)), Object.getOwnPropertyNames(copy), logged];
   },
+  receivers() {
+    return [new FormData(), new Headers(), new URLSearchParams()].map((list) => {
+      const seen = [];
+      list.append("a", "b");
+      list.forEach(function (value, name, own) {
+        this.push(value, name, own === list);
+      }, seen);
+      return seen;
+    });
+  },
   dataUrls: () => Promise.all(["data:,Zo%C3%AB#a", "data:Text/HTML; charset=utf-8;base64,PGI+", "data:;base64,*", "data:a"].map((url) => fetch(url).then(async (response) => [response.status, response.headers.get("content-type"), await response.text()], String))),
   async webStreams() {
     const rest = ReadableStream.from(["a", "b"]);

@@ -67,6 +67,16 @@ for (const { name, prototype } of [URL, URLSearchParams, Headers, FormData, Blob
   if (!Object.hasOwn(prototype, Symbol.toStringTag)) Object.defineProperty(prototype, Symbol.toStringTag, { value: name, configurable: true });
 }
 
+// The engine does not pass the second argument on as the callback's `this`, which React needs to render a form with an action.
+for (const { prototype } of [URLSearchParams, Headers, FormData]) {
+  const visitAll = prototype.forEach as (visit: Callback) => void;
+  Object.assign(prototype, {
+    forEach(this: unknown, visit: Callback, receiver?: unknown): void {
+      visitAll.call(this, receiver !== undefined && typeof visit === "function" ? visit.bind(receiver) : visit);
+    },
+  });
+}
+
 URL.canParse ??= (url: string | URL, base?: string | URL): boolean => {
   try {
     return Boolean(base === undefined ? new URL(url) : new URL(url, base));
