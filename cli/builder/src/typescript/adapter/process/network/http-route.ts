@@ -10,6 +10,7 @@ import type { HttpSocket } from "../../node/http/outgoing.ts";
 import { actualPort } from "../exchange.ts";
 import tls from "../node/tls.ts";
 import { settings } from "../settings.ts";
+import { permitsAllSuites } from "./ciphers.ts";
 import type { Options as SocketOptions } from "./connect-options.ts";
 import { defaults, UNSUPPORTED_OPTIONS } from "./secure-context.ts";
 import { type Detour, Socket } from "./socket.ts";
@@ -33,7 +34,8 @@ export function needsSocket(options: Options, isSecure: boolean): boolean {
   const hasOtherDefaults = NODE_EXTRA_CA_CERTS || NODE_TLS_REJECT_UNAUTHORIZED === "0" || defaults.DEFAULT_MIN_VERSION === "TLSv1.3";
   // An agent takes the name from the header Host, which the host cannot send.
   const isRenamed = settings.hasSockets && options.servername && options.servername !== options.host;
-  return Boolean(hasOtherDefaults || isRenamed) || options.rejectUnauthorized === false || TLS_OPTIONS.some((name) => options[name]);
+  const restricts = (name: string): unknown => options[name] && !(name === "ciphers" && permitsAllSuites(options[name]));
+  return Boolean(hasOtherDefaults || isRenamed) || options.rejectUnauthorized === false || TLS_OPTIONS.some(restricts);
 }
 
 function open(options: SocketOptions, isSecure: boolean): Socket {
