@@ -101,6 +101,11 @@ test("SQLite's drivers treat the replicated database like a file", async () => {
   assert.match((await read("other.db")).stderr, /add "other.db" = "db2" to sqlite-files/);
 });
 
+test("the package sqlite3 uses the replicated database", async () => {
+  const { code, stdout, stderr } = await run(binary, ["app", "run", "--", "scripts/sqlite3.cjs"]);
+  assert.deepEqual([code, stdout], [0, "all passed\n"], stderr);
+});
+
 test("pino's transports write, and PDF.js reads a document", async () => {
   const [actual, expected] = await Promise.all([run(binary, ["app", "run", "--", "scripts/packages.js"]), run(process.execPath, ["scripts/packages.js"])]);
   const results = ({ stdout }) => stdout.split("\n").filter((line) => line.startsWith("result"));

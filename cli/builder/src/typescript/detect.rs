@@ -43,11 +43,7 @@ const PACKAGES: &[Limit] = &[
         &["sharp", "canvas", "puppeteer", "playwright"],
         "native code cannot run; use a pure JavaScript alternative",
     ),
-    (
-        &["sqlite3"],
-        "it is native code; use better-sqlite3 or node:sqlite",
-    ),
-    (&["better-sqlite3"], SQLITE_FILES),
+    (&["better-sqlite3", "sqlite3"], SQLITE_FILES),
     (
         &["@prisma/client"],
         "its native engine cannot run; use Prisma 7 with a driver adapter",
@@ -283,7 +279,11 @@ fn other_server(tree: &Tree, start: &Start, sources: &[(&str, &str)]) -> Option<
     if server.is_some_and(|server| server.args.iter().any(|word| word == "fastify")) {
         return Some("Fastify");
     }
-    tree::find(sources, &["createServer("]).map(|_| "Node.js")
+    let entry = [(&*start.entry, tree.text(&start.entry))];
+    let found = tree::find(sources, &["createServer("]);
+    found
+        .or(tree::find(&entry, &[".listen("]))
+        .map(|_| "Node.js")
 }
 
 /// It installs the packages, and builds those of the workspace that a package needs, and then that one.

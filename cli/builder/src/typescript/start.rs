@@ -339,6 +339,17 @@ fn read_pm2(step: &Step, path: Option<&str>, text: &str, app: &str, server: &mut
     }
 }
 
+/// The TypeScript file from which `tsc` would write `path`, in a package without a `build` script. The adapter compiles it.
+fn source_of_output(tree: &Tree, path: &str) -> Option<String> {
+    let directory = owner(tree, path);
+    let settings = tree.text(&join(directory, "tsconfig.json"));
+    let output = join(directory, setting(settings, "outDir")?);
+    let root = join(directory, setting(settings, "rootDir").unwrap_or("src"));
+    let rest = path.strip_prefix(&output)?.trim_end_matches(".js");
+    let sources = [".ts", "/index.ts"].map(|end| format!("{root}{rest}{end}"));
+    sources.into_iter().find(|path| tree.has(path))
+}
+
 /// The file that Node.js runs for an operand. The build may not have written it yet.
 fn locate(tree: &Tree, step: &Step, operand: &str) -> Option<String> {
     let mut path = step.path(operand)?;
@@ -355,7 +366,9 @@ fn locate(tree: &Tree, step: &Step, operand: &str) -> Option<String> {
         .find(|path| tree.has(path))
         .or_else(|| {
             let directory = owner(tree, &path);
-            manifest(directory)?["scripts"].get("build")?;
+            if manifest(directory)?["scripts"].get("build").is_none() {
+                return source_of_output(tree, &path);
+            }
             let is_top = crate::tree::parent(&path) == directory;
             Some(match (extension(file_name(&path)), is_top) {
                 ("", false) => format!("{path}.js"),

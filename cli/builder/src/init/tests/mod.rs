@@ -449,7 +449,7 @@ fn what_cannot_work_is_named_with_its_place() {
             ("b/main.py", FASTAPI),
         ],
         &[
-            "sqlite3: it is native",
+            "sqlite3: name its SQLite file",
             "b/main.py: a project has one handler",
         ],
     );

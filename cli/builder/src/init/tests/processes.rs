@@ -366,3 +366,17 @@ fn a_python_worker_keeps_its_variables_and_a_dependency_group_is_installed() {
     let file = check_start(&files, "main.py:app; 1x QUEUE=mail python tasks.py", &[]);
     assert_eq!(file.packages.extras, ["postgres"]);
 }
+
+#[test]
+fn without_a_build_script_the_entry_is_the_source_of_the_started_file() {
+    let settings = r#"{"compilerOptions": {"outDir": "./lib", "rootDir": "./src"}}"#;
+    for start in ["node lib/", "node lib/index.js"] {
+        let package = json!({"scripts": {"compile": "tsc", "start": start}}).to_string();
+        let files = [
+            ("package.json", &*package),
+            ("tsconfig.json", settings),
+            ("src/index.ts", "app.listen(port)"),
+        ];
+        check(&files, "Node.js", r#"entry = "src/index.ts""#);
+    }
+}

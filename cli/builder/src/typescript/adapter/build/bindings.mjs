@@ -36,8 +36,9 @@ function $afterCall() {
 
 /** @type {[RegExp, string][]} */
 const EDITS = [
-  // Otherwise bytes from the host belong to another realm, and fail `instanceof`.
-  [/^let \{ TextEncoder, TextDecoder \} = contentGlobal;/g, "let { TextEncoder, TextDecoder, Uint8Array } = contentGlobal;"],
+  // Otherwise bytes and lists from the host belong to another realm, and fail `instanceof`.
+  [/^let \{ TextEncoder, TextDecoder \} = contentGlobal;/g, "let { TextEncoder, TextDecoder, Array, Uint8Array } = contentGlobal;"],
+  [/^( *var result\d+ = )\[\];$/gm, "$1new Array();"],
   [/new Uint8Array\(\$memory\.buffer\.slice\((\w+), (.+)\)\);/g, "new Uint8Array($$memory.buffer, $1, $2 - $1).slice();"],
   // A byte order mark at the start of a string is part of it.
   [/new TextDecoder\(\)/g, 'new TextDecoder("utf-8", { ignoreBOM: true })'],

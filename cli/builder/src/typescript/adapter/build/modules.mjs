@@ -61,6 +61,7 @@ export const ABORT_CONTROLLER = "module.exports = Object.assign(AbortController,
 export const PROCESS_PACKAGES = {
   "better-sqlite3": `require("./process/sqlite/better-sqlite3.ts").default`,
   "fs-ext": `require("./process/fs-ext.ts").default`,
+  sqlite3: `require("./process/sqlite/sqlite3.ts").default`,
   "thread-stream": `require("./process/thread-stream.ts").default`,
   // The build has already done their work.
   ...Object.fromEntries(["ts-node/register", "ts-node/register/transpile-only", "tsx/cjs", "tsconfig-paths/register", "source-map-support/register"].map((name) => [name, "{}"])),
@@ -70,8 +71,8 @@ const NEEDS_SOCKETS = /^(pg|postgres|mysql2?|mariadb|mssql|mongodb|mongoose|redi
 const NEEDS_WEBSOCKETS = /^(ws|socket\.io|@hono\/node-ws)$/;
 /** Completes a sentence about the package. @type {[RegExp, string][]} */
 const UNSUPPORTED = [
-  [/^(better-sqlite3|fs-ext|node:sqlite)$/, 'needs mode = "process" under [sandbox] in euston.toml'],
-  [/^(sqlite3|bun:sqlite)$/, "is native code; use better-sqlite3 or node:sqlite"],
+  [/^(better-sqlite3|sqlite3|fs-ext|node:sqlite)$/, 'needs mode = "process" under [sandbox] in euston.toml'],
+  [/^bun:sqlite$/, "is native code; use better-sqlite3 or node:sqlite"],
   [/^(bun|cloudflare)(:|$)/, "belongs to another runtime"],
 ];
 /** In a process, the adapter replaces their native code. */

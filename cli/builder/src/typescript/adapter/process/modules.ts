@@ -23,15 +23,32 @@ export const loader = {
 /** `require.extensions`, from which packages learn what they can load. The build compiles all modules, so a hook could not take effect. */
 const extensions = Object.fromEntries([".js", ".json", ".ts"].map((name) => [name, missing("require.extensions")]));
 
+/** The IDs of the paths that `require.cache` has listed. Fastify reads every entry for each plugin, and `findByPath` is slow. */
+const listed = new Map<string, string>();
+
+function idOf(path: string | symbol): string {
+  return listed.get(path as string) ?? findByPath(String(path)) ?? "";
+}
+
+/** As in Node.js, the list has no ES modules. */
+function listPaths(): string[] {
+  needHost("the list of modules");
+  listed.clear();
+  for (const [id, { description, commonJs }] of instances) {
+    if (!isBuiltin(id) && !(description.isDeclaredModule && description.format !== "script")) listed.set(commonJs.filename, id);
+  }
+  return [...listed.keys()];
+}
+
 /** `require.cache` */
 const cache = new Proxy({}, {
-  get: (_, path) => instances.get(findByPath(String(path)) ?? "")?.commonJs,
-  ownKeys: () => (needHost("the list of modules"), [...new Set([...instances.keys()].filter((id) => !isBuiltin(id)).map(pathOf))]),
+  get: (_, path) => instances.get(idOf(path))?.commonJs,
+  ownKeys: listPaths,
   getOwnPropertyDescriptor(_, path) {
-    const value = instances.get(findByPath(String(path)) ?? "")?.commonJs;
+    const value = instances.get(idOf(path))?.commonJs;
     return value && { value, writable: true, enumerable: true, configurable: true };
   },
-  deleteProperty: (_, path) => (instances.delete(findByPath(String(path)) ?? ""), true),
+  deleteProperty: (_, path) => (instances.delete(idOf(path)), true),
 });
 
 export function isBuiltin(id: string): boolean {
