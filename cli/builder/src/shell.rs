@@ -159,6 +159,14 @@ pub(crate) fn expand(
             .max(usize::from(text.starts_with(ARGUMENTS)))
     };
     for part in parts {
+        // A program's path stands for its name.
+        let lookup = ["(command -v ", "(which "].map(|start| part.strip_prefix(start));
+        if let Some((name, rest)) = lookup.iter().flatten().find_map(|one| one.split_once(')'))
+            && name_end(name) == name.len()
+        {
+            value = value + name + rest;
+            continue;
+        }
         let (reference, rest) = match part.strip_prefix('{') {
             Some(inner) => inner.split_once('}')?,
             None => part.split_at(name_end(part)),

@@ -48,6 +48,7 @@ const READ: &[&str] = &[
     "toml",
     "txt",
     "package.json",
+    "tsconfig.json",
     "ecosystem.config.json",
     "wrangler.json",
     "wrangler.jsonc",

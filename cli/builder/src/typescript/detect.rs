@@ -188,7 +188,8 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
             &*manifest,
             other_server(tree, &start, &sources).or(launched.as_ref().map(|_| "Node.js"))?,
         ),
-        _ => found.or_else(|| guessed(tree, first?))?,
+        _ => (found.or_else(|| guessed(tree, first?)))
+            .or_else(|| own_command(tree, first?, &sources))?,
     };
     let package = packages
         .iter()
@@ -209,7 +210,7 @@ pub(crate) fn find(tree: &Tree) -> Option<Handler> {
     let mut entry = path.to_owned();
     if start.is_none() && found.is_none() {
         warnings.push(format!(
-            "{path}: found no code that creates the server, so this file is a guess; check `entry`"
+            "{path}: found no code that creates the server, so this file is a guess; check `entry` and `args`"
         ));
     }
     if let Some(start) = start {
@@ -271,6 +272,21 @@ fn guessed<'a>(tree: &'a Tree, package: &Package<'_>) -> Option<(&'a str, &'stat
         .0
         .get_key_value(&join(package.directory, package.json["main"].as_str()?))?;
     Some((path, kind))
+}
+
+/// The only command of a package that has a server.
+fn own_command<'a>(
+    tree: &'a Tree,
+    package: &Package<'_>,
+    sources: &[(&str, &str)],
+) -> Option<(&'a str, &'static str)> {
+    let file = match &package.json["bin"] {
+        Value::Object(all) if all.len() == 1 => all.values().next()?,
+        file => file,
+    };
+    tree::find(sources, &["createServer("])?;
+    let path = join(package.directory, file.as_str()?);
+    Some((tree.0.get_key_value(&path)?.0, "Node.js"))
 }
 
 /// The kind of a server whose code creates no known application.

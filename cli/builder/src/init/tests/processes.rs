@@ -380,3 +380,22 @@ fn without_a_build_script_the_entry_is_the_source_of_the_started_file() {
         check(&files, "Node.js", r#"entry = "src/index.ts""#);
     }
 }
+
+#[test]
+fn the_only_command_of_a_package_with_a_server_is_the_entry() {
+    let mut files = [
+        ("package.json", r#"{"bin": {"wiki": "./wiki.js"}}"#),
+        ("wiki.js", "boot()"),
+        ("core/web.js", "http.createServer(handle)"),
+    ];
+    check_start(&files, "wiki.js", &["check `entry` and `args`"]);
+    files[2].1 = "";
+    plan(&files).unwrap_err();
+}
+
+#[test]
+fn a_program_is_known_by_the_command_that_finds_it() {
+    let script = "NODE=$(command -v node)\nexec \"$NODE\" ./other";
+    let files = [("Procfile", "web: sh start.sh"), ("start.sh", script)];
+    check_node(json!({}), &files, "other.js", &[]);
+}

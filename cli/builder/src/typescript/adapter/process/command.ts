@@ -81,7 +81,7 @@ function withVariables(variables: Record<string, string>, command: Command): Com
 
 function fromFile([path, ...args]: string[], project: Place): Command {
   const id = project.find(path.startsWith("/") ? path : posix.join(project.directory, path)) ?? project.bins[path.replace(/^(\.\/|\/app\/)?node_modules\/\.bin\//, "")] ?? (path === "." ? project.entry : undefined);
-  if (!id) throw new CommandError(`${path}: not found. A command is a script of the project, \`node\`, \`npm run\`, or the command of a package in dependencies; there is no shell`);
+  if (!id) throw new CommandError(`${path}: not found. A command is a script of the project, \`node\`, \`npm run\`, or the command of a package in dependencies; there is no shell. To pass arguments to the entry, begin with \`node\` and its path`);
   return { program: { id }, args, preloads: [], variables: [], directory: project.directory };
 }
 

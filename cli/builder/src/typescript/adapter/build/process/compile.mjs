@@ -148,7 +148,8 @@ export async function compile(path, source, isDeclaredModule, tools) {
     readsFiles: found.names.has("__dirname") || found.names.has("__filename") || found.unsupported.some(({ meta }) => meta),
     usesTypes,
     isDeep: found.depth > DEPTH_MAX,
-    classes: propertyClasses(found.patterns),
+    // A program may also evaluate the file's text, whose literals are not expanded.
+    classes: propertyClasses([...found.patterns, ...found.unsupported.flatMap(({ regex }) => regex?.pattern ?? [])]),
     computed: found.hasComputedImport ? computedNames(found) : undefined,
     located: [...found.located, ...(isOwn(path) && text.includes("node_modules") ? [...found.paths].filter((one) => one.includes("node_modules/") || found.paths.has("node_modules")).map((one) => one.replace(/^.*node_modules\//, "")) : [])],
     startsServer: { fetch: modules.includes("@hono/node-server") || found.names.has("createServer"), listen: found.names.has("listen") },
