@@ -135,6 +135,21 @@ test("the image has what computed names can import, and the build lists missing 
   assert.match(said, /: native code \(fast\), node:child_process \(a\)\n$/);
 });
 
+test("a computed import finds a dependency that another file of its package names", async (context) => {
+  const files = {
+    "app.js": 'require("a")',
+    "node_modules/a/package.json": '{ "dependencies": { "push": "1", "unused": "1" } }',
+    "node_modules/a/index.js": 'require("./load")("push")',
+    "node_modules/a/load.js": "module.exports = (name) => import(name)",
+    "node_modules/push/index.js": "",
+    "node_modules/unused/index.js": "",
+  };
+  assert.deepEqual((await planOf(context, files)).shared, []);
+  process.env.EUSTON_PACKAGES = '{"install":"project"}';
+  context.after(() => delete process.env.EUSTON_PACKAGES);
+  assert.deepEqual((await planOf(context, files)).shared, ["node_modules/push/index.js"]);
+});
+
 test("a process may import WebSockets, and a package's native dependency may fall back", async (context) => {
   const packages = { "ws/index.js": 'require("fast")', "fast/index.js": 'try { require("./a.node") } catch {}', "fast/a.node": "", "fast/binding.gyp": "" };
   const { snapshot, said } = await planOf(context, { "app.js": 'import "ws";', ...Object.fromEntries(Object.entries(packages).map(([path, text]) => [`node_modules/${path}`, text])) });

@@ -1,10 +1,12 @@
-// Finds the modules that an import by a computed name may load, from the strings of the file that has it.
+// Finds the modules that an import by a computed name may load, from the strings of the file or package that has it.
 
-import { existsSync, realpathSync, statSync } from "node:fs";
+import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { packageFiles } from "../files.mjs";
+import { manifestIn } from "../install.mjs";
 import { packageName } from "../modules.mjs";
+import { packageSettings } from "../settings.mjs";
 import { isOwn } from "../sources.mjs";
 
 const NOT_LOADED = /(^|\/)(tests?|__tests__|examples?|benchmarks?|bin|docs?)\/|\.(test|spec|min)\.[cm]?js$/;
@@ -24,6 +26,24 @@ export function packageDirectory(name, importer = "package.json") {
   return createRequire(resolve(importer)).resolve.paths(`${name}/x`)?.map((directory) => join(directory, name)).find(existsSync);
 }
 
+/** The directory of the package that has a file. @param {string} path */
+export function packageRoot(path) {
+  return /^(.*\/)?node_modules\/(@[^/]+\/)?[^/]+/.exec(path)?.[0];
+}
+
+/** The dependencies of a file's package that its other files name in a string, and never import. @param {import("./graph.mjs").Graph} graph @param {string} path */
+function namedDependencies(graph, path) {
+  const root = packageRoot(path);
+  const manifest = root && manifestIn(root);
+  // A released project must not need a further capability.
+  if (!manifest || !packageSettings().followsProject) return [];
+  const files = [...graph.units.keys()].filter((one) => one.startsWith(`${root}/`) && packageRoot(one) === root && !one.endsWith(".json"));
+  const imported = new Set(files.flatMap((one) => graph.unit(one).imports.map(({ specifier }) => packageName(specifier))));
+  const names = Object.keys({ ...manifest.dependencies, ...manifest.optionalDependencies }).filter((name) => !imported.has(name));
+  const texts = names.length > 0 ? files.map((one) => readFileSync(one, "latin1")) : [];
+  return names.filter((name) => texts.some((text) => text.includes(`'${name}'`) || text.includes(`"${name}"`)));
+}
+
 /** The scripts in a directory, or those whose paths begin with `start`. @param {string} start An absolute path. */
 function scriptsAt(start) {
   const isDirectory = existsSync(start) && statSync(start).isDirectory();
@@ -40,7 +60,7 @@ function scriptsAt(start) {
 export async function computedImports(graph, path) {
   /** @type {Awaited<ReturnType<typeof computedImports>>} */
   const found = { files: [], names: [] };
-  for (const text of graph.unit(path).computed ?? []) {
+  for (const text of [...(graph.unit(path).computed ?? []), ...namedDependencies(graph, path)]) {
     const root = text.startsWith(".") ? undefined : packageDirectory(packageName(text), path);
     const target = root ? await graph.resolve(text, path, "require-call") : "!";
     if (!target.startsWith("!") && !text.endsWith("/")) found.names.push([text, target]);

@@ -8,7 +8,7 @@ import { dependenciesOf } from "../packages/workspace.mjs";
 import { BuildError, say, warn } from "../report.mjs";
 import { packageSettings } from "../settings.mjs";
 import { INTERFACE, isOwn, LOADERS } from "../sources.mjs";
-import { computedImports, indirectImports, packageDirectory } from "./computed.mjs";
+import { computedImports, indirectImports, packageDirectory, packageRoot } from "./computed.mjs";
 import { isFile } from "./graph.mjs";
 import { packageVariables } from "./variables.mjs";
 
@@ -46,11 +46,6 @@ function binsOf(name, importer) {
 /** @param {string} target */
 function isMissing(target) {
   return target.startsWith("node:") && [...MISSING_MODULES, "worker_threads"].includes(target.slice("node:".length));
-}
-
-/** The directory of the package that has a file. @param {string} path */
-function packageRoot(path) {
-  return /^(.*\/)?node_modules\/(@[^/]+\/)?[^/]+/.exec(path)?.[0];
 }
 
 /** Lists what packages import and a sandbox lacks. Optional packages that are not installed are absent in Node.js too. @param {Graph} graph @param {string[]} paths */
