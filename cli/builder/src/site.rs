@@ -136,6 +136,10 @@ pub(crate) fn find(tree: &Tree, handler: Option<&Handler>) -> anyhow::Result<Opt
         .iter()
         .filter(|package| handler.is_none() || !is_within(package.directory, "docs"));
     if let Some((package, mut site)) = packages.find_map(|one| Some((one, front_end(tree, one)?))) {
+        // The server has its own copy of the files, and may change them.
+        if handler.is_some() && is_copied(tree, &site.directory) && serves_files(tree) {
+            return Ok(None);
+        }
         if own == Some(package.directory) {
             // One build makes both, perhaps in one directory.
             if serves_files(tree) {
@@ -151,6 +155,18 @@ pub(crate) fn find(tree: &Tree, handler: Option<&Handler>) -> anyhow::Result<Opt
         check_files(tree, &join(&site.directory, ""))?;
     }
     Ok(site)
+}
+
+/// Whether a command of a Dockerfile moves or copies a directory's files.
+fn is_copied(tree: &Tree, directory: &str) -> bool {
+    let files = tree.named(tree::is_dockerfile);
+    let mut lines = files.iter().flat_map(|(_, text)| text.lines());
+    lines.any(|line| {
+        let mut words = line.split_whitespace();
+        words.any(|word| ["mv", "cp"].contains(&word))
+            && (words.find(|word| !word.starts_with('-')))
+                .is_some_and(|source| is_within(&join("", source), directory))
+    })
 }
 
 fn check_settings(tree: &Tree, package: &Package<'_>, kind: &str) -> anyhow::Result<()> {

@@ -399,3 +399,24 @@ fn a_program_is_known_by_the_command_that_finds_it() {
     let files = [("Procfile", "web: sh start.sh"), ("start.sh", script)];
     check_node(json!({}), &files, "other.js", &[]);
 }
+
+#[test]
+fn a_front_end_that_moves_to_the_server_s_files_is_no_static_site() {
+    for (step, kinds) in [
+        ("mv ./client/dist/* public", "Express"),
+        ("ls", "Express, Vite"),
+    ] {
+        let image = format!("FROM node\nCOPY . .\nRUN {step}\nCMD node shop.js");
+        let files = [
+            ("package.json", "{}"),
+            (
+                "shop.js",
+                "express().use(express.static('public')).listen()",
+            ),
+            ("client/package.json", VITE),
+            ("client/index.html", ""),
+            ("Dockerfile", &image),
+        ];
+        check(&files, kinds, r#"entry = "shop.js""#);
+    }
+}
