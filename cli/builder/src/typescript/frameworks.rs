@@ -44,6 +44,13 @@ pub(super) fn server(tree: &Tree, package: &Package<'_>) -> Option<Generated> {
             ..Generated::default()
         });
     }
+    if package.has("@adonisjs/core") && tree.has(&join(package.directory, "bin/server.ts")) {
+        return Some(Generated {
+            kind: "AdonisJS",
+            entry: join(package.directory, "build/bin/server.js"),
+            ..Generated::default()
+        });
+    }
     with_client(package, &files)
 }
 

@@ -111,7 +111,7 @@ impl Start {
         // These builds write no other server.
         let is_other = |entry: &String| {
             *entry != generated.entry
-                && (tree.has(entry) || !["Next.js", "Nuxt"].contains(&generated.kind))
+                && (tree.has(entry) || !["Next.js", "Nuxt", "AdonisJS"].contains(&generated.kind))
         };
         Some(match entry.filter(is_other) {
             // The project's own server may protect the client's files.

@@ -420,3 +420,11 @@ fn a_front_end_that_moves_to_the_server_s_files_is_no_static_site() {
         check(&files, kinds, r#"entry = "shop.js""#);
     }
 }
+
+#[test]
+fn the_entry_of_adonis_is_in_its_build() {
+    let scripts = json!({"build": "node ace build", "start": "node bin/server.js"});
+    let package = json!({"scripts": scripts, "dependencies": {"@adonisjs/core": "6"}}).to_string();
+    let files = [("package.json", &*package), ("bin/server.ts", "")];
+    check(&files, "AdonisJS", r#"entry = "build/bin/server.js""#);
+}
