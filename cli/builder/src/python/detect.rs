@@ -2,14 +2,12 @@
 
 use toml::{Table, Value};
 
-use super::own_server;
-use super::start::{self, SERVERS};
+use super::own_server::{self, GENERIC};
+use super::start::{self, SERVERS, files_of};
 use crate::handler::{Build, Handler, Limit, NO_PROCESSES, NO_WEBSOCKETS, code_warnings};
 use crate::launch::Launch;
-use crate::tree::{Tree, depth, extension, file_name, is_comment, is_within, parent};
+use crate::tree::{Tree, depth, file_name, is_comment, is_within, parent};
 use euston_project::{Adapter, Protocol};
-
-pub(super) const GENERIC: &str = "Python";
 
 /// The call that creates an application, and its framework.
 const CONSTRUCTORS: &[(&str, &str)] = &[
@@ -237,16 +235,6 @@ fn is_factory(name: &str) -> bool {
         name.split_once('_'),
         Some(("create" | "make" | "build" | "get", "app" | "application"))
     )
-}
-
-/// The files that may have the module of a server's target.
-pub(super) fn files_of(target: &str) -> Vec<String> {
-    let module = target.split(':').next().unwrap_or_default();
-    if extension(module) == "py" {
-        return vec![module.trim_start_matches("./").to_owned()];
-    }
-    let module = module.replace('.', "/");
-    vec![format!("{module}.py"), format!("{module}/__init__.py")]
 }
 
 /// The `MODULE:ATTRIBUTE` among the `targets` of the start command, or in another command or a call such as `uvicorn.run`.

@@ -2,10 +2,12 @@
 
 use std::path::Path;
 
-use super::detect::{GENERIC, files_of};
+use super::start::files_of;
 use crate::launch::Launch;
 use crate::tree::{depth, is_comment};
 
+/// The kind of a project without a known framework.
+pub(super) const GENERIC: &str = "Python";
 /// A call that shows such a server, and its framework.
 const CALLS: &[(&str, &str)] = &[
     ("tornado.web.Application(", "Tornado"),

@@ -349,6 +349,16 @@ fn settings_warning(path: &str) -> String {
     )
 }
 
+/// The files that may have the module of a server's target.
+pub(super) fn files_of(target: &str) -> Vec<String> {
+    let module = target.split(':').next().unwrap_or_default();
+    if extension(module) == "py" {
+        return vec![module.trim_start_matches("./").to_owned()];
+    }
+    let module = module.replace('.', "/");
+    vec![format!("{module}.py"), format!("{module}/__init__.py")]
+}
+
 /// `MODULE:ATTRIBUTE`, or a file.
 fn target(word: &str, call: &str) -> String {
     match word.contains(':') || extension(word) == "py" {

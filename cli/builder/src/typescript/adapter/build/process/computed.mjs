@@ -32,7 +32,7 @@ export function packageRoot(path) {
 }
 
 /** The dependencies of a file's package that its other files name in a string, and never import. @param {import("./graph.mjs").Graph} graph @param {string} path */
-function namedDependencies(graph, path) {
+export function namedDependencies(graph, path) {
   const root = packageRoot(path);
   const manifest = root && manifestIn(root);
   // A released project must not need a further capability.
@@ -55,12 +55,13 @@ function scriptsAt(start) {
 
 /**
  * The image has all of the project's scripts anyway, so these are the files of packages.
- * @param {import("./graph.mjs").Graph} graph @param {string} path @returns {Promise<{ files: string[], names: [string, string][] }>} `names` has specifiers and their targets.
+ * @param {import("./graph.mjs").Graph} graph @param {string} path @param {string[]} further Names that the file does not have.
+ * @returns {Promise<{ files: string[], names: [string, string][] }>} `names` has specifiers and their targets.
  */
-export async function computedImports(graph, path) {
+export async function computedImports(graph, path, further) {
   /** @type {Awaited<ReturnType<typeof computedImports>>} */
   const found = { files: [], names: [] };
-  for (const text of [...(graph.unit(path).computed ?? []), ...namedDependencies(graph, path)]) {
+  for (const text of [...(graph.unit(path).computed ?? []), ...further]) {
     const root = text.startsWith(".") ? undefined : packageDirectory(packageName(text), path);
     const target = root ? await graph.resolve(text, path, "require-call") : "!";
     if (!target.startsWith("!") && !text.endsWith("/")) found.names.push([text, target]);

@@ -8,7 +8,7 @@ import { dependenciesOf } from "../packages/workspace.mjs";
 import { BuildError, say, warn } from "../report.mjs";
 import { packageSettings } from "../settings.mjs";
 import { INTERFACE, isOwn, LOADERS } from "../sources.mjs";
-import { computedImports, indirectImports, packageDirectory, packageRoot } from "./computed.mjs";
+import { computedImports, indirectImports, namedDependencies, packageDirectory, packageRoot } from "./computed.mjs";
 import { isFile } from "./graph.mjs";
 import { packageVariables } from "./variables.mjs";
 
@@ -147,9 +147,11 @@ export async function plan(graph, entry, layout, commands) {
   /** As after `npm install --omit=dev`. @param {{ specifier: string, target: string }} edge @param {string} importer */
   const isAvailable = ({ specifier, target }, importer) => (isSmall(target) || indirectImports(importer).includes(specifier)) && !graph.server?.isTool(target) && !BUILD_TOOLS.test(specifier) && !(isOwn(importer) && packageName(specifier) in devDependencies && !installed.includes(packageName(specifier)));
   const used = new Set([...certain, ...served, ...(await graph.reach(ownScripts.filter((path) => isSmall(path) && !graph.listing.optional.has(path)), isAvailable))]);
+  const searched = new Set();
   for (const path of used) {
     if (!graph.unit(path).computed) continue;
-    const found = await computedImports(graph, path);
+    const found = await computedImports(graph, path, searched.has(packageRoot(path)) ? [] : namedDependencies(graph, path));
+    searched.add(packageRoot(path));
     const available = found.names.filter(([specifier, target]) => isFile(target) && isAvailable({ specifier, target }, entry));
     for (const [specifier, target] of available) packages[specifier] ??= target;
     for (const added of await graph.reach([...found.files.filter((one) => isSmall(one) && !graph.server?.isTool(one)), ...available.map(([, target]) => target)].filter((one) => !used.has(one)), isAvailable)) used.add(added);
