@@ -56,7 +56,6 @@ pub(super) enum Registration {
 }
 
 /// The live watchers.
-#[derive(Default)]
 pub(crate) struct Hub {
     watchers: Mutex<Watchers>,
     published: AtomicU64,
@@ -79,6 +78,14 @@ struct Live {
 }
 
 impl Hub {
+    /// A hub that publishes the revisions after `revision`.
+    pub(crate) fn new(revision: Revision) -> Self {
+        Self {
+            watchers: Mutex::default(),
+            published: AtomicU64::new(revision),
+        }
+    }
+
     /// Everything up to this revision has been queued for its watchers.
     pub(super) fn published(&self) -> Revision {
         self.published.load(Ordering::Acquire)
@@ -125,8 +132,8 @@ impl Hub {
         mut applied: tokio::sync::watch::Receiver<Revision>,
     ) {
         let hub = &shared.hub;
-        let mut next = *applied.borrow() + 1;
-        hub.published.store(next - 1, Ordering::Release);
+        // Watchers can be live, and writes applied, before this task first runs.
+        let mut next = hub.published() + 1;
         loop {
             let target = *applied.borrow_and_update();
             // Skip these revisions: `register` admits new watchers only for later ones.

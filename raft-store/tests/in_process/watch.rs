@@ -2,7 +2,9 @@
 
 use crate::common;
 
-use std::time::Duration;
+use std::pin::pin;
+use std::task::{Context, Waker};
+use std::time::{Duration, Instant};
 
 use common::{open, put};
 use raft_store::{
@@ -106,6 +108,28 @@ async fn watchers_of_any_pace_see_every_revision_once() {
         let batch = through(watcher, store.revision()).await;
         assert_eq!(batch.last().unwrap().events[0].kv.key, "3/more");
     }
+}
+
+#[tokio::test]
+async fn a_watcher_sees_writes_from_before_the_tasks_of_the_store_first_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path()).await;
+    // The runtime has one thread, so no other task runs until the next `await`.
+    let mut task = Context::from_waker(Waker::noop());
+    let mut watcher = store.watch(KeyRange::all(), 2).unwrap();
+    assert!(watcher.poll_next(&mut task).is_pending());
+    let started = Instant::now();
+    for key in ["a", "b"] {
+        let mut write = pin!(put(&store, key));
+        while write.as_mut().poll(&mut task).is_pending() {
+            assert!(started.elapsed() < PATIENCE);
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+    tokio::task::yield_now().await;
+
+    put(&store, "c").await;
+    check_complete(&through(&mut watcher, 4).await, 2, 4);
 }
 
 #[tokio::test]
