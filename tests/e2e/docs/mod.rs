@@ -70,3 +70,17 @@ pages! {
     certificates: "operations/certificates",
     members: "operations/members",
 }
+
+#[test]
+fn django() {
+    if let Some(terminal) = Terminal::in_project(&bin(), "python", "django") {
+        terminal.follow("guides/django");
+    }
+}
+
+#[test]
+fn express() {
+    if let Some(terminal) = Terminal::in_project(&bin(), "typescript", "express") {
+        terminal.follow("guides/express");
+    }
+}

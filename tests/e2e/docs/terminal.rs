@@ -55,6 +55,21 @@ impl Terminal {
         terminal
     }
 
+    /// In the project that `projects/{name}.sh` creates; `None` if the language's packages were not fetched.
+    pub fn in_project(bin: &Path, language: &str, name: &str) -> Option<Self> {
+        let env = in_repository(&format!("target/tools/frameworks/{language}/env"));
+        if !env.exists() {
+            test_support::missing(&format!(
+                "the packages for {language}; run tests/fetch-tools.sh"
+            ));
+            return None;
+        }
+        let script = in_repository(&format!("tests/e2e/docs/projects/{name}.sh"));
+        let terminal = Self::new(bin, &["bash"]);
+        terminal.run(&format!(". {env:?}\n. {script:?}")).unwrap();
+        Some(terminal)
+    }
+
     /// Without a clone, and without root's ID and capabilities.
     pub fn unprivileged(bin: &Path) -> Self {
         let shell = &["unshare", "--map-user=1000", "--map-group=1000", "bash"];
