@@ -24,7 +24,7 @@ pub(crate) struct ForHttpPort;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HasAlternative;
 
-/// Marks a request whose body streams from another node, which cannot repeat it after a refusal.
+/// Marks a request whose body streams from another node, which cannot repeat it after a refusal if it is of an earlier release.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Unrepeatable;
 

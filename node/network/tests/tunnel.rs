@@ -408,7 +408,6 @@ async fn a_failure_ends_only_its_own_request() {
     let data = || Ok(Frame::data("abc".into()));
     for (line, body, expect) in [
         ("POST /refuse", frames(stream::iter([data()])), "retry abc"),
-        ("POST /refuse", full(vec![0; 100_000]), "failed"),
         (
             "POST /",
             frames(stream::iter([data(), Err("failed".into())])),
@@ -425,6 +424,34 @@ async fn a_failure_ends_only_its_own_request() {
     assert_eq!(outcome(&tunnel, no_host).await, "failed");
     assert_eq!(call(&tunnel, "POST /").await, "abc");
     assert_eq!(agent.upgrades.load(SeqCst), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_upload_of_any_size_and_pace_can_go_to_another_endpoint() {
+    let (tunnel, _agent, _) = start();
+    for length in [3, 65_536, 65_537, 1_000_000] {
+        let text = String::from_iter(('a'..='z').cycle().take(length));
+        let parts = |size| {
+            let parts = text.as_bytes().chunks(size).map(Bytes::copy_from_slice);
+            stream::iter(Vec::from_iter(parts.map(Frame::data).map(Ok)))
+        };
+        let slow = parts(30_000).then(|part| async move {
+            sleep(SECOND).await;
+            part
+        });
+        for body in [
+            full(text.clone()),
+            frames(parts(1024)),
+            frames(parts(50_000)),
+            frames(slow),
+        ] {
+            let outcome = outcome(&tunnel, request("POST /refuse", body)).await;
+            assert!(
+                outcome == format!("retry {text}"),
+                "{length}: {outcome:.20}"
+            );
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

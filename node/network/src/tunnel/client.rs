@@ -5,6 +5,7 @@ use super::buffers::{Buffers, Charge};
 use super::driver::Driver;
 use super::frame::{self, Content};
 use super::http2::{self, WireError};
+use super::lend::{Lender, lend};
 use super::link::{BACKLOG_BYTES_MAX, Link, StreamReader};
 use super::outcome::{Failure, REPLAY_BYTES_MAX};
 use super::state::Role;
@@ -201,6 +202,7 @@ impl Tunnel {
                 };
             }
         };
+        let (rest, lender) = rest.map(lend).unzip();
         if let Some(rest) = rest {
             let (writer, permit) = (reader.writer(tenant), reader.permit.clone());
             // The body may continue after the response has begun.
@@ -219,7 +221,9 @@ impl Tunnel {
                 body::join(content, rest)
             })),
             Err(failure) => {
-                let body = content.is_complete.then(|| body::join(content, None));
+                let rest = lender.and_then(Lender::take_back).map(Rest::Local);
+                let is_whole = content.is_complete || rest.is_some();
+                let body = is_whole.then(|| body::join(content, rest));
                 Err(failure.undelivered(to, Request::from_parts(head, body)))
             }
         }
