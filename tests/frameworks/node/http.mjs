@@ -37,6 +37,11 @@ test("the node sends a request to a Service, also by a name that could be anothe
   for (const host of ["process", "process.default"]) assert.deepEqual((await call(pod, "status and headers", { host, port: 80 })).result.slice(0, 2), ["", ["x-powered-by", "Express"]]);
 });
 
+test("fetch decodes Zstandard and at most five codings, as in Node.js 24", async () => {
+  const codings = ["zstd", Array(6).fill("gzip").join(", ")];
+  assert.deepEqual((await call(pod, "content codings of fetch", { host: "process", port: 80, codings })).result.slice(0, 2), ["hello", "TypeError"]);
+});
+
 test("a client outside the cluster has a WebSocket", async () => {
   for (const name of ["ws", "refused WebSocket"]) assert.deepEqual(...(await Promise.all([pod, native].map((url) => WEBSOCKETS[name](addressOf(url))))));
 });

@@ -1,4 +1,4 @@
-// Clients of `node:http`. Each gets the host and port of a server with the routes of peer.js.
+// Clients of `node:http` and `fetch`. Each gets the host and port of a server with the routes of peer.js.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
@@ -39,6 +39,11 @@ export const REQUESTS = {
     for (let count = 0; count < 8; count++) if (!request.write(String(count).repeat(100_000))) await once(request, "drain");
     request.end();
     return (await echoed).replace(/0+|1+|2+|3+|4+|5+|6+|7+/g, (run) => `${run[0]}:${run.length} `);
+  },
+  async "content codings of fetch"({ host, port, codings = ["br", "X-Gzip", "deflate, br", "other"] }) {
+    const get = async (headers) => (await fetch(`http://${host}:${port}/peer/encoded`, { headers })).text();
+    const all = [...codings.map((coding) => ({ coding, content: "hello" })), { coding: "gzip" }, { coding: "br" }];
+    return Promise.all(all.map((headers) => get(headers).catch(({ name }) => name)));
   },
   head: (peer) => read({ ...peer, method: "HEAD", path: "/peer/seen" }),
   complete: (peer) => eventsOf({ ...peer, path: "/peer/seen" }),

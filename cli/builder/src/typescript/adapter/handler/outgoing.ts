@@ -94,3 +94,8 @@ export function connect(options: Options, isSecure: boolean): HttpSocket {
 export function traceHeaders(): HeaderList {
   return [];
 }
+
+/** The constructor of a content coding's decoder, if the engine has one. */
+export function decoderOf(coding: string): (() => DecompressionStream) | undefined {
+  return coding === "gzip" || coding === "deflate" ? () => new DecompressionStream(coding) : undefined;
+}

@@ -13,6 +13,7 @@ import { charge, whenCollected } from "./memory.ts";
 import { sendOnSocket } from "./network/fetch-on-socket.ts";
 import { needsSocket } from "./network/http-route.ts";
 
+export { decoderOf } from "../node/zlib/web.ts";
 export { connect } from "./network/http-route.ts";
 
 /** A body of this size is received even if the program never reads it, which frees its connection. */

@@ -1,25 +1,31 @@
 // `fetch`. The engine's version follows no redirects, never releases its handles, and traps on some network errors.
 
 import { STATUS_CODES } from "unenv/node/http";
-import { send } from "#mode/outgoing.ts";
+import { decoderOf, send } from "#mode/outgoing.ts";
 import { readDataUrl } from "./data-url.ts";
 import { fill, isWhole, Request, Response, takeContent, toStream } from "./messages.ts";
 import { failure, type Received } from "./send.ts";
 
 const REDIRECTS_MAX = 20;
+const CODINGS_MAX = 5;
 
-function toResponse(method: string, { status, headers: list, body }: Received): Response {
+function toResponse(method: string, url: URL, { status, headers: list, body }: Received): Response {
   const headers = new Headers(list);
-  const encoding = headers.get("content-encoding");
+  const codings = headers.get("content-encoding")?.toLowerCase().split(",") ?? [];
+  const decoders = codings.flatMap((coding) => decoderOf(coding.trim()) ?? []);
   let response = new Response();
   if (method === "HEAD" || status === 204 || status === 304) {
     body.cancel();
     fill(response, headers, null);
-  } else if (encoding === "gzip" || encoding === "deflate") {
+  } else if (codings.length > CODINGS_MAX) {
+    body.cancel();
+    throw failure(url, `the response has more than ${CODINGS_MAX} content codings`);
+  } else if (codings.length > 0 && decoders.length === codings.length) {
     // The headers describe the decoded body, so that a handler can return the response as it is.
     headers.delete("content-encoding");
     headers.delete("content-length");
-    response = new Response(toStream(body).pipeThrough(new DecompressionStream(encoding) as unknown as TransformStream), { headers });
+    const decoded = decoders.reduceRight((stream, create) => stream.pipeThrough(create() as unknown as TransformStream), toStream(body));
+    response = new Response(decoded, { headers });
   } else fill(response, headers, body);
   return Object.assign(response, { status, statusText: (STATUS_CODES as Record<number, string>)[status] ?? "", type: "basic" });
 }
@@ -38,7 +44,7 @@ export async function fetch(input: Request | URL | string, init?: RequestInit): 
   if (url.protocol === "data:") return request.signal.throwIfAborted(), dataResponse(url, method);
   if (!headers.has("accept")) headers.set("accept", "*/*");
   if (!headers.has("user-agent")) headers.set("user-agent", "euston");
-  // A proxy passes on its client's list, but only these are decoded.
+  // A proxy passes on its client's list, but a handler decodes only these.
   if (headers.has("accept-encoding") && headers.get("accept-encoding") !== "identity") headers.set("accept-encoding", "gzip, deflate");
 
   for (let redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
@@ -46,7 +52,7 @@ export async function fetch(input: Request | URL | string, init?: RequestInit): 
     const { status } = received;
     const location = received.headers.find(([name]) => name === "location")?.[1];
     if (![301, 302, 303, 307, 308].includes(status) || location === undefined || request.redirect === "manual") {
-      return Object.assign(toResponse(method, received), { url: url.href.split("#")[0], redirected: redirects > 0 });
+      return Object.assign(toResponse(method, url, received), { url: url.href.split("#")[0], redirected: redirects > 0 });
     }
     received.body.cancel();
     if (request.redirect === "error") throw failure(url, "unexpected redirect");

@@ -1,8 +1,9 @@
-// `CompressionStream` and `DecompressionStream`. Those of the engine lack Brotli.
+// `CompressionStream`, `DecompressionStream` and the decoders of `fetch`. Those of the engine lack Brotli.
 
 import { binary, fail } from "../crypto/arguments.ts";
+import { constants } from "./constants.ts";
 import { Converter } from "./converter.ts";
-import { EMPTY, type Format, FORMATS, settingsOf } from "./formats.ts";
+import { EMPTY, type Format, FORMATS, type Options, settingsOf } from "./formats.ts";
 
 type Pair = { readable: ReadableStream<Uint8Array>; writable: WritableStream<BufferSource> };
 
@@ -12,6 +13,14 @@ const BY_NAME = new Map<string, Format[]>([
   ["gzip", [FORMATS.Gzip, FORMATS.Gunzip]],
   ["brotli", [FORMATS.BrotliCompress, FORMATS.BrotliDecompress]],
 ]);
+const BY_CODING = new Map<string, Format>([
+  ["br", FORMATS.BrotliDecompress],
+  ["deflate", FORMATS.Inflate],
+  ["gzip", FORMATS.Gunzip],
+  ["x-gzip", FORMATS.Gunzip],
+  ["zstd", FORMATS.ZstdDecompress],
+]);
+const FINISH_FLUSHES = { zlib: constants.Z_SYNC_FLUSH, brotli: constants.BROTLI_OPERATION_FLUSH, zstd: constants.ZSTD_e_end };
 /** The output that may wait for its reader. */
 const QUEUE_BYTES = 65_536;
 
@@ -21,9 +30,8 @@ function asTypeError(error: unknown): unknown {
 }
 
 /** A `TransformStream` would queue all that one chunk expands to. */
-function createPair(name: unknown, compresses: boolean): Pair {
-  const format = BY_NAME.get(`${name}`)?.find((one) => one.compresses === compresses) ?? fail("ERR_INVALID_ARG_VALUE", `'${name}' is not a valid enum value of type CompressionFormat`, TypeError);
-  const converter = new Converter(settingsOf(format, { rejectGarbageAfterEnd: true }));
+function createPair(format: Format, options: Options): Pair {
+  const converter = new Converter(settingsOf(format, options));
   let output!: ReadableStreamDefaultController<Uint8Array>;
   let input!: WritableStreamDefaultController;
   let resume: (() => void) | undefined;
@@ -65,11 +73,18 @@ function createPair(name: unknown, compresses: boolean): Pair {
   };
 }
 
+/** The constructor of a content coding's decoder. As in Node.js, that accepts an empty body and one without its last block. */
+export function decoderOf(coding: string): (() => Pair) | undefined {
+  const format = BY_CODING.get(coding);
+  return format && (() => createPair(format, { finishFlush: FINISH_FLUSHES[format.library] }));
+}
+
 class Conversion {
   readonly #pair: Pair;
 
-  constructor(format: unknown, compresses: boolean) {
-    this.#pair = createPair(format, compresses);
+  constructor(name: unknown, compresses: boolean) {
+    const format = BY_NAME.get(`${name}`)?.find((one) => one.compresses === compresses) ?? fail("ERR_INVALID_ARG_VALUE", `'${name}' is not a valid enum value of type CompressionFormat`, TypeError);
+    this.#pair = createPair(format, { rejectGarbageAfterEnd: true });
   }
 
   get readable(): Pair["readable"] {
