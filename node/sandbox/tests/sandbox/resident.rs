@@ -227,3 +227,29 @@ async fn a_slow_client_holds_no_worker() {
     let echoed = response.into_body().collect().await.unwrap().to_bytes();
     assert!(echoed == [half.clone(), half].concat());
 }
+
+#[tokio::test]
+async fn a_batch_of_responses_is_sent_although_the_next_request_never_ends() {
+    for last in ["/spin", "/hold", "/trap"] {
+        let server = Server::start(1, |_| {}).await;
+        let requests = futures::stream::repeat("/count")
+            .take(1000)
+            .chain(futures::stream::iter([last; 8]));
+        let responses = requests
+            .map(|path| server.container.handle(get(path)))
+            .buffer_unordered(32);
+        let mut responses = std::pin::pin!(responses);
+        let mut received = 0;
+        let is_complete = |received| {
+            let printed = server.output.stdout();
+            printed.contains(last) && printed.matches("/count").count() == received
+        };
+        let all = async {
+            while received < 900 || !is_complete(received) {
+                let next = tokio::time::timeout(Duration::from_millis(20), responses.next()).await;
+                received += usize::from(next.is_ok_and(|one| one.expect("a request").is_ok()));
+            }
+        };
+        tokio::time::timeout(LONG, all).await.expect(last);
+    }
+}

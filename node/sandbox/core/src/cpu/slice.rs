@@ -1,7 +1,8 @@
 //! The time slice that a guest runs on this thread: its CPU time and its end.
 
 use euston_platform::clock::thread_cpu_time;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::task::Waker;
 use std::time::{Duration, Instant};
 
 /// A tick does not interrupt a slice before this age. Most requests end sooner, and an interrupted one needs a task of its own.
@@ -22,6 +23,8 @@ thread_local! {
     static ENDED: Cell<Option<Instant>> = const { Cell::new(None) };
     static INTERRUPTED: Cell<bool> = const { Cell::new(false) };
     static INPUTS: Cell<u32> = const { Cell::new(0) };
+    /// The tasks to wake at the end of the slice in progress.
+    static DEFERRED: RefCell<Vec<Waker>> = const { RefCell::new(Vec::new()) };
 }
 
 /// A slice in progress. It ends on drop, also if a host function panics.
@@ -79,7 +82,20 @@ impl Slice {
 impl Drop for Slice {
     fn drop(&mut self) {
         BEGAN.set(None);
+        wake_deferred();
     }
+}
+
+/// Wakes a task at the end of the current slice, or as soon as more than `deferred_max` tasks wait for that.
+pub(crate) fn defer_wake(task: Waker, deferred_max: usize) {
+    DEFERRED.with_borrow_mut(|tasks| tasks.push(task));
+    if !is_running() || DEFERRED.with_borrow(Vec::len) > deferred_max {
+        wake_deferred();
+    }
+}
+
+fn wake_deferred() {
+    DEFERRED.take().into_iter().for_each(Waker::wake);
 }
 
 fn read_cpu_clock(now: Instant) -> Duration {
@@ -122,6 +138,28 @@ pub(super) fn clear_interruption() {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    #[test]
+    fn deferred_tasks_wake_at_their_limit_and_at_the_end_of_the_slice() {
+        struct Count(AtomicUsize);
+        impl std::task::Wake for Count {
+            fn wake(self: Arc<Self>) {
+                self.0.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        let count = Arc::new(Count(AtomicUsize::new(0)));
+        let defer = || {
+            defer_wake(Arc::clone(&count).into(), 2);
+            count.0.load(Ordering::Relaxed)
+        };
+        let slice = Slice::begin(Instant::now());
+        assert_eq!([defer(), defer(), defer(), defer()], [0, 0, 3, 3]);
+        slice.end();
+        assert_eq!(count.0.load(Ordering::Relaxed), 4);
+        assert_eq!(defer(), 5);
+    }
 
     #[test]
     fn a_slice_is_charged_for_computing_and_not_for_waiting() {

@@ -31,7 +31,7 @@ pub(super) struct Queued {
     pub(super) head: Parts,
     pub(super) observer: Option<HandlerStart>,
     /// Keeps later requests in the gate, which sheds them if the workers fall behind.
-    pub(super) _start: Option<StartPermit>,
+    pub(super) start: Option<StartPermit>,
 }
 
 pub(super) struct Exchange {

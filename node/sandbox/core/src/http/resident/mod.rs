@@ -5,6 +5,7 @@ pub(crate) mod headers;
 mod response;
 pub(crate) mod spool;
 mod state;
+mod throughput;
 mod worker;
 
 pub(crate) use response::Flow;
@@ -194,9 +195,11 @@ pub(crate) async fn handle(
     let queued = Queued {
         head,
         observer,
-        _start: start,
+        start,
     };
-    let pushed = resident.state.lock().push(exchange, queued);
+    // Under an explicit limit, the start permits also tell the gate whether the workers lack CPU time.
+    let may_batch = !shared.gate.is_explicit();
+    let pushed = resident.state.lock().push(exchange, queued, may_batch);
     let (id, is_earliest) = pushed.ok_or(HandleError::Stopped)?;
     if is_earliest {
         resident.earlier_deadline.notify_one();

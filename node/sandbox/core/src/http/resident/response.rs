@@ -61,10 +61,6 @@ impl Pipe {
         }
     }
 
-    fn wake_reader(&mut self) {
-        self.reader.take().into_iter().for_each(Waker::wake);
-    }
-
     fn wake_writer(&self) {
         if let Some((notifier, token)) = &self.writer {
             notifier.report(*token);
@@ -119,7 +115,7 @@ impl Writer {
         let mut pipe = self.pipe.lock();
         let is_open = pipe.end.is_none();
         pipe.end.get_or_insert_with(|| Err(error.clone()));
-        pipe.wake_reader();
+        pipe.reader.take().into_iter().for_each(Waker::wake);
         is_open
     }
 
@@ -151,13 +147,14 @@ impl Writer {
         Ok(head)
     }
 
+    /// Also returns the reader that the caller must wake.
     pub(super) fn write(
         &mut self,
         shared: &Shared,
         head: Option<Response<()>>,
         mut data: Vec<u8>,
         mut is_last: bool,
-    ) -> Result<Flow, HandleError> {
+    ) -> Result<(Flow, Option<Waker>), HandleError> {
         if !self.has_head {
             return Err(invalid(shared, "its body precedes its head"));
         }
@@ -179,9 +176,8 @@ impl Writer {
                 pipe.chunks.push_back(data);
             }
             pipe.end = is_last.then_some(Ok(()));
-            pipe.wake_reader();
         }
-        Ok(pipe.flow())
+        Ok((pipe.flow(), pipe.reader.take()))
     }
 }
 

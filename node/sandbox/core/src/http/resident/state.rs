@@ -1,6 +1,7 @@
 //! The queue and the open exchanges of a resident container.
 
 use super::exchange::{Exchange, Queued};
+use super::throughput::Throughput;
 use crate::error::HandleError;
 use crate::host::process::Notifier;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,6 +19,7 @@ pub(super) struct State {
     queue: VecDeque<(u32, Queued)>,
     /// Those that listen.
     workers: Vec<WorkerState>,
+    throughput: Throughput,
     sequence: u32,
     next_scan: Option<Instant>,
     is_closed: bool,
@@ -51,6 +53,11 @@ impl State {
         self.queue.len()
     }
 
+    /// The responses that a worker may collect before their callers are woken. As many requests remain for it meanwhile.
+    pub(super) fn deferred_max(&self) -> usize {
+        (self.queue.len() / self.workers.len().max(1)).min(self.throughput.batch_size())
+    }
+
     /// Whether requests wait while a worker handles one that its client has not abandoned.
     pub(super) fn is_occupied(&self) -> bool {
         let mut accepted = self.exchanges.values().filter(|one| one.worker.is_some());
@@ -58,9 +65,19 @@ impl State {
     }
 
     /// Returns the exchange's ID, and whether its deadline precedes the next scan.
-    pub(super) fn push(&mut self, exchange: Exchange, queued: Queued) -> Option<(u32, bool)> {
+    pub(super) fn push(
+        &mut self,
+        exchange: Exchange,
+        mut queued: Queued,
+        may_batch: bool,
+    ) -> Option<(u32, bool)> {
         if self.is_closed {
             return None;
+        }
+        let now = Instant::now();
+        self.throughput.advance(now);
+        if may_batch && self.queue.len() < self.throughput.batch_size() {
+            queued.start = None;
         }
         let id = loop {
             self.sequence = self.sequence % IDS + 1;
@@ -79,7 +96,7 @@ impl State {
         self.exchanges.insert(id, Box::new(exchange));
         // All are told, because any of them may have blocked since its last `accept`.
         for worker in &mut self.workers {
-            worker.needed_since.get_or_insert_with(Instant::now);
+            worker.needed_since.get_or_insert(now);
             if std::mem::take(&mut worker.awaits_request) {
                 worker.notifier.report(ACCEPT);
             }
@@ -113,6 +130,7 @@ impl State {
 
     pub(super) fn remove(&mut self, worker: usize, id: u32) -> Option<Box<Exchange>> {
         self.get(worker, id)?;
+        self.throughput.record_finish();
         self.exchanges.remove(&id)
     }
 

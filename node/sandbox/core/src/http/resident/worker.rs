@@ -122,29 +122,34 @@ impl Worker {
         is_last: bool,
     ) -> Result<Flow, Overflow> {
         let shared = &*self.shared;
-        let written = self.with(
-            id,
-            |Exchange {
-                 response, entered, ..
-             }| {
-                match response.flow() {
-                    Flow::Cancelled => return Ok(Flow::Cancelled),
-                    Flow::Open if data.len() <= WRITE_BYTES_MAX => {}
-                    _ => return Err(Overflow),
-                }
-                let head = head.map(|(status, headers)| response.begin(shared, status, headers));
-                if let Some(Ok(head)) = head.as_ref().filter(|_| !is_last) {
-                    shared.gate.begin_stream(head.headers(), entered);
-                }
-                let written =
-                    (head.transpose()).and_then(|head| response.write(shared, head, data, is_last));
-                Ok(written.unwrap_or_else(|error| {
-                    response.fail(&error);
-                    Flow::Cancelled
-                }))
-            },
-        );
-        written.unwrap_or(Ok(Flow::Cancelled))
+        let mut state = self.resident.state.lock();
+        let deferred_max = state.deferred_max();
+        let Some(Exchange {
+            response, entered, ..
+        }) = self.index.and_then(|index| state.get(index, id))
+        else {
+            return Ok(Flow::Cancelled);
+        };
+        match response.flow() {
+            Flow::Cancelled => return Ok(Flow::Cancelled),
+            Flow::Open if data.len() <= WRITE_BYTES_MAX => {}
+            _ => return Err(Overflow),
+        }
+        let head = head.map(|(status, headers)| response.begin(shared, status, headers));
+        if let Some(Ok(head)) = head.as_ref().filter(|_| !is_last) {
+            shared.gate.begin_stream(head.headers(), entered);
+        }
+        let written =
+            (head.transpose()).and_then(|head| response.write(shared, head, data, is_last));
+        let (flow, reader) = written.unwrap_or_else(|error| {
+            response.fail(&error);
+            (Flow::Cancelled, None)
+        });
+        drop(state);
+        if let Some(reader) = reader {
+            slice::defer_wake(reader, if flow == Flow::Open { deferred_max } else { 0 });
+        }
+        Ok(flow)
     }
 
     pub(crate) fn status(&self, id: u32) -> Option<Flow> {
