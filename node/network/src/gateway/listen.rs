@@ -12,7 +12,7 @@ use crate::listeners::Listeners;
 use crate::message::HEAD_BYTES_MAX;
 use crate::podnet::PodNet;
 use crate::server::{
-    Acceptors, Admit, CONNECTION_WINDOW_BYTES, CROWDED_MIN, ConnectionLimit, Progress,
+    Acceptors, Admit, CONNECTION_WINDOW_BYTES, CROWDED_MIN, ConnectionLimit, HeadTimer, Progress,
     STREAM_WINDOW_BYTES, Slot, TimeoutStream, Trailers,
 };
 use euston_gateway::model::Socket;
@@ -354,7 +354,7 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, connect
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
         .http1()
-        .timer(TokioTimer::new())
+        .timer(HeadTimer::default())
         .max_headers(HEADERS_MAX)
         .max_buf_size(HEAD_BYTES_MAX as usize)
         .header_read_timeout(HEAD_MAX);
@@ -367,7 +367,8 @@ async fn serve(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, connect
         .max_concurrent_streams(STREAMS_MAX)
         .max_pending_accept_reset_streams(RESETS_MAX)
         .keep_alive_interval(HEAD_MAX);
-    let close = connection.close.clone();
+    // Each poll locks the token, so connections must not share one.
+    let close = connection.close.child_token();
     let connection = Arc::new(connection);
     let trailers = Trailers::default();
     let io = TimeoutStream::new(io);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::time::{Sleep, sleep_until};
 
 #[derive(Clone, Default)]
-pub(super) struct HeadTimer(Arc<Mutex<Option<Pin<Box<Sleep>>>>>);
+pub(crate) struct HeadTimer(Arc<Mutex<Option<Pin<Box<Sleep>>>>>);
 
 impl hyper::rt::Timer for HeadTimer {
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn hyper::rt::Sleep>> {

@@ -12,6 +12,7 @@ mod upgrade;
 
 pub(crate) use accept::{ConnectionLimit, Slot, accept};
 pub(crate) use acceptor::{Acceptors, Admit};
+pub(crate) use head_timer::HeadTimer;
 pub(crate) use placement::{Arrivals, CROWDED_MIN, Placement, is_crowded};
 pub(crate) use progress::{Progress, is_without_guest};
 pub(crate) use timeouts::{TimeoutStream, with_read_timeout};
@@ -23,7 +24,6 @@ use crate::error::{SendError, failure_status};
 use crate::listeners::Listeners;
 use crate::message::{self, HEAD_BYTES_MAX};
 use euston_tls::ResponseBody;
-use head_timer::HeadTimer;
 use http::uri::Authority;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, Version, header};
 use http_body_util::BodyExt;
@@ -93,6 +93,8 @@ pub(crate) async fn serve<S>(
     });
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(io), service);
     tokio::pin!(connection);
+    // Each poll locks the token, so connections must not share one.
+    let close = close.child_token();
     tokio::select! {
         biased;
         // Errors need no handling: hyper has reported them to the client if it could.

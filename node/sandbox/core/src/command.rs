@@ -20,6 +20,7 @@ use crate::trap::Failure;
 use euston_interfaces::{Provider, uses};
 use std::future::poll_fn;
 use std::sync::Arc;
+use tokio::sync::watch;
 use wasmtime::component::Accessor;
 use wasmtime::{InstancePre, Store};
 use wasmtime_wasi::p3::bindings::CommandPre;
@@ -67,6 +68,28 @@ pub(crate) fn spawn(shared: &Arc<Shared>, process: Arc<Process>, permits: Permit
     };
     // `exited` reports its exit.
     drop(task::spawn(Arc::clone(&shared.cpu), task));
+}
+
+/// Writes a line to the log of a server that starts with baseline code, once a restart would make it faster. A running sandbox
+/// cannot change its code. Other commands get no line, because a script may read their output.
+pub(crate) fn announce_optimized_code(
+    shared: &Arc<Shared>,
+    mut exit: watch::Receiver<Option<Exit>>,
+) {
+    let Some(process) = (shared.process.clone()).filter(|_| !shared.image.is_optimized()) else {
+        return;
+    };
+    let owned = Arc::clone(shared);
+    shared.host.spawn(async move {
+        tokio::select! {
+            biased;
+            _ = exit.wait_for(Option::is_some) => {}
+            _ = futures::future::join(process.listened(&[]), owned.image.switched()) => owned.note(
+                "euston: optimised code is ready, but this process keeps its slower baseline code until it restarts, \
+                 as with `kubectl rollout restart deployment/NAME`",
+            ),
+        }
+    });
 }
 
 /// Reports the exit of a command whose task panics, which is a bug in the host. The command would

@@ -31,9 +31,10 @@ impl Component {
         &self,
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, HandleError> {
+        serve::yield_to_batch(&self.0).await;
         let mut response = serve::handle(&self.0, request, Origin::External).await;
         serve::conclude(&self.0, &mut response);
-        serve::finish_batch(&self.0).await;
+        serve::yield_to_batch(&self.0).await;
         response
     }
 

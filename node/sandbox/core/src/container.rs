@@ -436,9 +436,10 @@ impl Container {
         &self,
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, HandleError> {
+        serve::yield_to_batch(&self.shared).await;
         let mut answer = serve::handle(&self.shared, request, Origin::External).await;
         serve::conclude(&self.shared, &mut answer);
-        serve::finish_batch(&self.shared).await;
+        serve::yield_to_batch(&self.shared).await;
         answer
     }
 
@@ -635,6 +636,7 @@ impl Shared {
     fn begin(mut self, commands: Vec<command::Permits>) -> Container {
         self.process = (!commands.is_empty()).then(Arc::default);
         let shared = Arc::new(self);
+        command::announce_optimized_code(&shared, shared.exit.subscribe());
         for (process, permits) in shared.process.iter().cycle().zip(commands) {
             command::spawn(&shared, Arc::clone(process), permits);
         }

@@ -1,6 +1,6 @@
 //! In development, large images start with code from the baseline compiler.
 
-use crate::common::{ended, example_bytes, get, read, spec, until, wat};
+use crate::common::{Recorder, ended, example_bytes, get, read, spec, until, wat};
 use async_trait::async_trait;
 use bytes::Bytes;
 use euston_sandbox::{CodeRequest, CodeSource, Entry, HandleError, Runtime, RuntimeConfig};
@@ -65,6 +65,35 @@ async fn a_server_keeps_serving_while_its_code_is_replaced() {
         assert_eq!(status().await, 200, "{guest}");
         assert!(runtime.code_bytes(&image.digest()) > 0, "{guest}");
     }
+}
+
+#[tokio::test]
+async fn a_process_with_baseline_code_keeps_its_state_and_logs_that_a_restart_is_faster() {
+    let (runtime, _dir) = runtime();
+    let release = CancellationToken::new();
+    let runtime = runtime.with_code_source(Arc::new(Delay(release.clone())));
+    let wasm = large(&example_bytes("resident").unwrap());
+    let image = runtime.prepare(wasm).await.unwrap();
+    let start = async || {
+        let output = Arc::<Recorder>::default();
+        let server = runtime
+            .start(spec(&image, Entry::Http, &output))
+            .await
+            .unwrap();
+        let count = async move || read(server.handle(get("/count")).await.unwrap()).await.1;
+        assert_eq!((&*count().await, &*output.stderr()), ("1", ""));
+        (count, output)
+    };
+    let (count, output) = start().await;
+
+    release.cancel();
+    until("the notice", || {
+        output.stderr().contains("optimised code is ready")
+    })
+    .await;
+    assert_eq!(count().await, "2");
+    let (count, output) = start().await;
+    assert_eq!((&*count().await, &*output.stderr()), ("2", ""));
 }
 
 #[tokio::test]

@@ -1,8 +1,8 @@
-//! Sends the responses to a burst of short requests together.
+//! Runs a burst of short requests in three stages: reading and routing, the guest, and writing.
 //!
-//! A thread that alternates between a guest and a socket write evicts the code of each from the CPU's caches, and wakes the client for
-//! every response. So when a thread runs one container's short requests back to back, each finished one goes to the back of the run
-//! queue before it returns its response. The guests then run in a row, and so do the writes.
+//! A thread that alternates between these evicts the code of each from the CPU's caches, and wakes the client for every response. So
+//! when a thread runs one container's short requests back to back, each goes to the back of the run queue before and after its guest.
+//! The reads then run in a row, and so do the guests and the writes.
 //!
 //! A request is not delayed if it is the first since its thread slept or ran another container, or if it took long.
 

@@ -169,8 +169,8 @@ pub(crate) fn conclude(shared: &Shared, outcome: &mut Handled) {
     }
 }
 
-/// Lets the other requests of a [`batch`] run before this one's response is written.
-pub(crate) async fn finish_batch(shared: &Shared) {
+/// Lets the other requests of a [`batch`] reach the stage that this one has reached.
+pub(crate) async fn yield_to_batch(shared: &Shared) {
     if batch::is_running(&shared.cpu) {
         task::requeue().await;
     }

@@ -32,7 +32,7 @@ use handlers::Handlers;
 use modules::Imports;
 use split::Memories;
 use std::fmt;
-use std::sync::OnceLock;
+use tokio::sync::SetOnce;
 use wasmtime::{Engine, InstancePre, component};
 use wasmtime_wasi::{p2, p3};
 use wasmtime_wasi_http::{p2 as http_p2, p3 as http_p3};
@@ -107,7 +107,7 @@ pub struct Image {
     _imports: Option<Imports>,
     tier: Tier,
     /// Replaces `code` for new sandboxes, if that is from the baseline compiler.
-    optimized: OnceLock<Box<Self>>,
+    optimized: SetOnce<Box<Self>>,
 }
 
 euston_auto_traits::send_and_sync!(Image: info, digest, entries, memories, initial_bytes, has_large_stack, code, _imports, tier, optimized);
@@ -188,7 +188,7 @@ impl Image {
             },
             _imports: None,
             tier: Tier::Optimized,
-            optimized: OnceLock::new(),
+            optimized: SetOnce::new(),
         }
     }
 
@@ -295,7 +295,7 @@ impl Image {
             code,
             _imports: imports,
             tier: Tier::Optimized,
-            optimized: OnceLock::new(),
+            optimized: SetOnce::new(),
         })
     }
 
@@ -307,6 +307,11 @@ impl Image {
     /// Gives new sandboxes the code of `optimized`, an image of the same binary.
     pub(crate) fn switch_to(&self, optimized: Self) {
         let _ = self.optimized.set(Box::new(optimized));
+    }
+
+    /// Waits for [`switch_to`](Self::switch_to).
+    pub(crate) async fn switched(&self) {
+        self.optimized.wait().await;
     }
 
     /// Whether new sandboxes get optimised code. See [`Runtime::for_development`](crate::Runtime::for_development).
