@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares password hashes and signatures in a JavaScript pod with Node.js. See docs/internals/benchmarks.md."""
+"""Compares password hashes, signatures and gzip in a JavaScript pod with Node.js. See docs/internals/benchmarks.md."""
 
 import argparse
 import os
@@ -14,7 +14,7 @@ from measure import Counters, free_port, responds, started, until
 from run import PROJECTS, Cluster, row
 
 # The number of logins in each round.
-LOGINS = {"bcrypt": 5, "bcryptjs": 5, "argon2": 2, "scrypt": 5, "SCRAM": 50, "RS256": 30, "ES256": 100}
+LOGINS = {"bcrypt": 5, "bcryptjs": 5, "argon2": 2, "scrypt": 5, "SCRAM": 50, "RS256": 30, "ES256": 100, "gzip": 200}
 ROUNDS = 3
 
 

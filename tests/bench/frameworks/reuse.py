@@ -11,7 +11,8 @@ from measure import load
 from run import Cluster
 from servers import GUESTS, REUSED, absolute, euston_server, scratch_directory, wasmtime_server
 
-PARTS = ["hello", "hello-p3", "get"]
+# No training of the code's layout uses these two guests.
+PARTS = ["backend", "spin-hello", "get"]
 RATE = "requests per second"
 Samples = dict[str, list[dict[str, float]]]
 
