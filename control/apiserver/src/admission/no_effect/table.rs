@@ -492,7 +492,7 @@ pub(super) const SECTIONS: &[Section] = &[
         kinds: &[("", "PersistentVolumeClaim", "")],
         rows: &[(
             &["spec.volumeAttributesClassName", "spec.resources.limits"],
-            "volumes have no attributes or enforced size",
+            "volumes have no attributes, and take their size from the request",
         )],
         ..DEFAULT
     },
