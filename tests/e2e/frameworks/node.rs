@@ -8,7 +8,7 @@ use test_support::databases::{PASSWORD, Server};
 use super::system::{Comparison, add_interpreter};
 use super::{Project, succeed};
 use crate::clients::fetched;
-use crate::cluster::{Cluster, binary};
+use crate::cluster::{Cluster, binary, free_port};
 use crate::templates::in_repository;
 
 fn copy(name: &str) -> Option<Project> {
@@ -45,7 +45,16 @@ fn drive_after(
     drivers: &[&str],
     env: &[(&str, String)],
 ) {
-    let cluster = Cluster::start(&[]);
+    // The drivers look up names that only the node's proxy knows.
+    if !test_support::isolation::has_own_network() {
+        return test_support::missing("a network namespace");
+    }
+    let Some(kubectl) = fetched("kubectl-1.37/kubectl", "fetch-kubectl.sh") else {
+        return;
+    };
+    let proxy_port = free_port().to_string();
+    let proxy = format!("http://127.0.0.1:{proxy_port}");
+    let cluster = Cluster::start_with_env(&[], &[("HTTP_PROXY", &proxy)]);
     let app = project.deploy(&cluster, &[]);
     assert!(!app.stderr.contains("not be evaluated"), "{}", app.stderr);
     first(&cluster);
@@ -53,6 +62,8 @@ fn drive_after(
         let mut node = project.command("node");
         node.arg(in_repository("tests/frameworks/node").join(driver));
         node.arg(binary()).arg(&app.url).envs(env.iter().cloned());
+        node.env("KUBECTL", &kubectl);
+        node.env("NODE_PROXY_PORT", &proxy_port);
         succeed(node.env("KUBECONFIG", cluster.kubeconfig()));
     }
 }
@@ -80,6 +91,7 @@ fn a_pod_behaves_like_the_native_process() {
         "interleave.mjs",
         "network.mjs",
         "http.mjs",
+        "services.mjs",
         "commands.mjs",
         "rollout.mjs",
     ];

@@ -12,7 +12,7 @@ import { resolve } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { json, pod, serve, startNative } from "./harness.mjs";
+import { json, pod, serve, serveNodeProxy, startNative } from "./harness.mjs";
 
 const [{ Server }, { io }] = ["socket.io", "socket.io-client"].map(createRequire(resolve("package.json")));
 const create = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj";
@@ -56,3 +56,8 @@ for (const [name, scenario] of Object.entries(SCENARIOS)) {
     assert.deepEqual(actual, expected);
   });
 }
+
+test("the node's proxy gets a request for which no connection can be opened", async () => {
+  await serveNodeProxy();
+  assert.equal(await call("axios without a proxy")(pod), "proxied http://origin.test/a");
+});

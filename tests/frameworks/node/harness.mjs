@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
+import { createServer } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 
 export const [binary, pod] = process.argv.slice(2);
@@ -62,7 +63,12 @@ export async function inParallel(items, limit, work) {
 }
 
 /** Listens on loopback, and returns the port. @param {import("node:net").Server} server */
-export async function serve(server) {
-  await once(server.on("connection", (socket) => socket.unref()).unref().listen(0, "127.0.0.1"), "listening");
+export async function serve(server, port = 0) {
+  await once(server.on("connection", (socket) => socket.unref()).unref().listen(port, "127.0.0.1"), "listening");
   return server.address().port;
+}
+
+/** Starts the proxy that the node's `HTTP_PROXY` names. */
+export function serveNodeProxy() {
+  return serve(createServer((req, res) => res.end(`proxied ${req.url}`)), Number(process.env.NODE_PROXY_PORT));
 }

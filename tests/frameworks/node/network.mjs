@@ -7,7 +7,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import https from "node:https";
 import net from "node:net";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { test } from "node:test";
 import tls from "node:tls";
 import { binary, json, pod, run, serve, startNative } from "./harness.mjs";
@@ -29,7 +29,8 @@ const echo = (/** @type {net.Socket} */ socket) => socket.on("error", () => {}).
 const plain = await serve(net.createServer({ allowHalfOpen: true }, echo));
 const port = await serve(tls.createServer({ ...server, allowHalfOpen: true, ALPNProtocols: ["echo"] }, echo));
 const respond = (req, res) => (res.write(`${req.socket.authorized} `), req.pipe(res));
-const web = await serve(https.createServer({ ...server, ca, requestCert: true, rejectUnauthorized: false }, respond));
+const { acceptWebSockets } = await import(resolve("routes/websockets.js"));
+const web = await serve(acceptWebSockets(https.createServer({ ...server, ca, requestCert: true, rejectUnauthorized: false }, respond)));
 const stopped = net.createServer();
 const [closed, native] = [await serve(stopped), await startNative()];
 stopped.close();
@@ -56,6 +57,8 @@ for (const [index, [name, options, failure]] of [
   ["https", { port: web, ca, ...client, usesAgent: true }],
   ["https", { port: web, ca, servername: "other.test" }, MISNAMED],
   ["https", { port, ca: otherCa, usesAgent: true }, UNTRUSTED],
+  ["wss", { port: web, ca }],
+  ["wss", { port: web }, UNTRUSTED],
   ["postgres", JSON.parse(process.env.POSTGRES)],
   ["postgres", JSON.parse(process.env.POSTGRES)],
   ["redis", JSON.parse(process.env.REDIS)],

@@ -18,6 +18,7 @@ const failure = (promise) => promise.then(() => "no failure", (error) => [error.
 const CLIENTS = {
   axios: async ({ port }) => [(await axios.post(`http://${host}:${port}/redirect`, { a: "Zoë" })).data, await failure(axios.get(`http://${host}:${port}/stall`, { timeout: 500 }).catch(() => Promise.reject(new Error())))],
   "axios with a proxy": async ({ port }) => (await axios.get("http://origin.test/a", { proxy: { protocol: "http", host, port } })).data,
+  "axios without a proxy": async () => (await axios.get("http://origin.test/a")).data,
   "axios with a tunnel": async ({ port, ca }) => (await axios.get("https://origin.test/a", { ca, proxy: false, httpsAgent: Object.assign(new HttpsProxyAgent(`http://${host}:${port}`), { options: { ca } }) })).data,
   "an agent with proxyEnv": ({ port, ca }) => got("https://origin.test/b", { agent: { https: new https.Agent({ ca, proxyEnv: { HTTPS_PROXY: `http://${host}:${port}` } }) } }).json(),
   got: async ({ port }) => [await got.post(`http://${host}:${port}/redirect`, { json: { a: "Zoë" } }).json(), await failure(got(`http://${host}:${port}/stall`, { timeout: { request: 500 }, retry: { limit: 0 } }))],

@@ -2,12 +2,14 @@
 
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
+import http from "node:http";
 import https from "node:https";
 import net from "node:net";
 import tls from "node:tls";
 import express from "express";
 import Redis from "ioredis";
 import pg from "pg";
+import WebSocket from "ws";
 import { peer } from "./peer.js";
 import { REQUESTS } from "./requests.js";
 import { WEBSOCKETS } from "./websockets.js";
@@ -38,6 +40,15 @@ const CLIENTS = {
     const request = https.request({ host, port, method: "POST", ...(usesAgent ? { agent: new https.Agent(options) } : options) });
     const [response] = await once(request.end("body"), "response");
     return [response.statusCode, await text(response)];
+  },
+  async http({ url }) {
+    let hasLookedUp = false;
+    const request = http.get(url).on("socket", (socket) => socket.once("lookup", () => (hasLookedUp = true)));
+    return { body: await text((await once(request, "response"))[0]), hasLookedUp };
+  },
+  async wss({ port, ...options }) {
+    const socket = new WebSocket(`wss://${host}:${port}/a`, options);
+    return JSON.parse((await once(socket, "message").finally(() => socket.terminate()))[0]);
   },
   async postgres(options) {
     // The driver would ask for the host's name, which the certificate lacks.
