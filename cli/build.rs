@@ -1,15 +1,40 @@
-//! Records the commit of a release build.
+//! Records the commit of a release build, and orders its code.
 
-use std::env;
 use std::path::Path;
 use std::process::Command;
+use std::{env, fs};
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
-    if let Some(commit) = is_release.then(commit).flatten() {
+    if !env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+        return;
+    }
+    if let Some(commit) = commit() {
         println!("cargo::rustc-env=EUSTON_COMMIT={commit}");
     }
+    println!("cargo::rerun-if-changed=hot.ld");
+    match code_order() {
+        Some(argument) => println!("cargo::rustc-link-arg-bins={argument}"),
+        None => println!("cargo::warning=the linker refuses hot.ld, so requests will be slower"),
+    }
+}
+
+/// The argument that keeps the functions of a request together, if a program links with it. gold and mold refuse the script.
+fn code_order() -> Option<String> {
+    let argument = format!("-T{}/hot.ld", env::var("CARGO_MANIFEST_DIR").ok()?);
+    let directory = env::var_os("OUT_DIR")?;
+    let source = Path::new(&directory).join("probe.rs");
+    fs::write(&source, "fn main() {}").ok()?;
+    let flags = env::var("CARGO_ENCODED_RUSTFLAGS").ok()?;
+    let output = Command::new(env::var_os("RUSTC")?)
+        .args(flags.split_terminator('\x1f'))
+        .args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")))
+        .arg(format!("-Clink-arg={argument}"))
+        .args(["--target", &env::var("TARGET").ok()?, "--out-dir"])
+        .arg(directory)
+        .arg(source)
+        .output();
+    output.ok()?.status.success().then_some(argument)
 }
 
 /// The checked-out commit, unless the sources are no Git checkout or the caller has set `EUSTON_COMMIT`.
