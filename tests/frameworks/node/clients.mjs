@@ -36,7 +36,7 @@ const [port, native] = [await serve(peer), await startNative()];
 
 const call = (name) => (base) => json(`${base}/client/${name}`, { method: "POST", body: JSON.stringify({ port, ca }) });
 const SCENARIOS = {
-  ...Object.fromEntries(["axios", "axios with a proxy", "axios with a tunnel", "an agent with proxyEnv", "got", "node-fetch", "socket.io-client"].map((name) => [name, call(name)])),
+  ...Object.fromEntries(["axios", "axios with a proxy", "axios with a tunnel", "an agent with proxyEnv", "got", "earlier versions of got", "node-fetch", "socket.io-client"].map((name) => [name, call(name)])),
   async "Hono's WebSocket"(base) {
     const socket = new WebSocket(`${base}/hono/world`);
     await once(socket, "open");

@@ -53,6 +53,8 @@ for (const [index, [name, options, failure]] of [
   ["tls", { port, ca, servername: "other.test", pin: new X509Certificate(server.cert).fingerprint256 }],
   ["tls", { port, ca, pin: "other" }, "NOT_PINNED"],
   ["tls", { port: closed, ca }, "ECONNREFUSED"],
+  ["wrapped socket", { port, ca }],
+  ["wrapped socket", { port, ca, startsByWrite: true }],
   ["https", { port: web, ca }],
   ["https", { port: web, ca, ...client, usesAgent: true }],
   ["https", { port: web, ca, servername: "other.test" }, MISNAMED],

@@ -5,6 +5,8 @@ import { serve } from "@hono/node-server";
 import { createNodeWebSocket } from "@hono/node-ws";
 import axios from "axios";
 import got from "got";
+import got11 from "got-11";
+import got14 from "got-14";
 import { Hono } from "hono";
 import { HttpsProxyAgent } from "https-proxy-agent";
 import nodeFetch from "node-fetch";
@@ -22,6 +24,7 @@ const CLIENTS = {
   "axios with a tunnel": async ({ port, ca }) => (await axios.get("https://origin.test/a", { ca, proxy: false, httpsAgent: Object.assign(new HttpsProxyAgent(`http://${host}:${port}`), { options: { ca } }) })).data,
   "an agent with proxyEnv": ({ port, ca }) => got("https://origin.test/b", { agent: { https: new https.Agent({ ca, proxyEnv: { HTTPS_PROXY: `http://${host}:${port}` } }) } }).json(),
   got: async ({ port }) => [await got.post(`http://${host}:${port}/redirect`, { json: { a: "Zoë" } }).json(), await failure(got(`http://${host}:${port}/stall`, { timeout: { request: 500 }, retry: { limit: 0 } }))],
+  "earlier versions of got": ({ port }) => Promise.all([got11, got14].map((one) => one.post(`http://${host}:${port}/redirect`, { json: { a: "Zoë" } }).json())),
   "node-fetch": async ({ port }) => [await (await nodeFetch(`http://${host}:${port}/redirect`, { method: "POST", body: "Zoë" })).json(), await failure(nodeFetch(`http://${host}:${port}/stall`, { signal: AbortSignal.timeout(500) }).then((response) => response.text()))],
   async "socket.io-client"({ port }) {
     const socket = io(`http://${host}:${port}`, { transports: ["websocket"] });

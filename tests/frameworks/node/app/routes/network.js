@@ -5,6 +5,7 @@ import { once } from "node:events";
 import http from "node:http";
 import https from "node:https";
 import net from "node:net";
+import { PassThrough } from "node:stream";
 import tls from "node:tls";
 import express from "express";
 import Redis from "ioredis";
@@ -35,6 +36,16 @@ const CLIENTS = {
     await once(socket, "secureConnect");
     const { subject, issuer, subjectaltname, valid_to, serialNumber, pubkey } = socket.getPeerCertificate();
     return [socket.authorized, socket.getProtocol(), socket.alpnProtocol, subject, issuer, subjectaltname, valid_to, serialNumber, pubkey.toString("hex"), (await text(socket)).length];
+  },
+  async "wrapped socket"({ port, startsByWrite, ...options }) {
+    const { _handle } = new tls.TLSSocket(new PassThrough());
+    const plain = net.connect(port, host);
+    await once(plain, "connect");
+    const socket = new tls.TLSSocket(plain, { secureContext: tls.createSecureContext(options) });
+    if (startsByWrite) socket.write("a");
+    else socket._start();
+    await once(socket, "secure");
+    return [typeof _handle._parentWrap.constructor, socket.ssl.verifyError(), await text(socket.end("b"))];
   },
   async https({ usesAgent, port, ...options }) {
     const request = https.request({ host, port, method: "POST", ...(usesAgent ? { agent: new https.Agent(options) } : options) });

@@ -50,7 +50,7 @@ const MODE_BUILTINS = {
     "path/win32": `require("node:path").win32`,
     "stream/consumers": `{ ...require("#std/stream/consumers.js") }`,
     sys: `require("node:util")`,
-    url: `{ ...require("unenv/node/url").default, URLSearchParams }`,
+    url: `require("./process/node/url.ts").default`,
   },
 };
 

@@ -28,10 +28,14 @@ class TLSSocket extends Socket {
   alpnProtocol: string | false | null = null;
   secureConnecting = true;
   servername: string | false = false;
+  /** http2-wrapper, which got imports, takes an internal class of Node.js from here while it loads. */
+  declare _handle?: object;
   readonly #options: Options;
   readonly #transport: Duplex & Partial<Omit<Socket, keyof Duplex>>;
   readonly #verifies: boolean;
   #name = "";
+  /** It wraps a stream, and has not begun the handshake. */
+  #isIdle: boolean;
   #session: Session | undefined;
   #negotiated: Negotiated | undefined;
   #hasEnded = false;
@@ -44,7 +48,18 @@ class TLSSocket extends Socket {
     this.#options = options;
     this.#verifies = (options.rejectUnauthorized ?? process.env.NODE_TLS_REJECT_UNAUTHORIZED !== "0") !== false;
     this.#transport = transport ?? new Socket({ ...options, signal: undefined, allowHalfOpen: true });
-    if (transport) this.#begin(options.host || this.#transport._host, () => {});
+    this.#isIdle = Boolean(transport);
+    if (transport && !(transport instanceof Socket)) this._handle = { _parentWrap: { constructor: missing("JSStreamSocket") } };
+  }
+
+  /** As in Node.js, the handshake on a given stream begins with this call or with the first write. */
+  _start(): void {
+    if (this.#isIdle && !this.destroyed) this.#begin(this.#options.host || this.#transport._host, () => {});
+  }
+
+  /** Drivers that call `_start` ask this for the result of the verification. */
+  get ssl(): { verifyError(): Error | null } {
+    return { verifyError: () => (this.authorized ? null : codedError("NOT_VERIFIED", "the peer's certificate is not verified")) };
   }
 
   override connect(...args: unknown[]): this {
@@ -56,6 +71,7 @@ class TLSSocket extends Socket {
 
   #begin(host: string | undefined, open: () => void): void {
     const [transport, options] = [this.#transport, this.#options];
+    this.#isIdle = false;
     this.servername = options.servername || false;
     this.#name = options.servername || host || "localhost";
     // The name is checked afterwards, because Node.js's rules differ from the host's, and a program can replace them.
@@ -145,7 +161,7 @@ class TLSSocket extends Socket {
 
   override _read(): void {
     if (this._detour) super._read();
-    else this.#transport.resume();
+    else if (!this.#isIdle) this.#transport.resume();
   }
 
   override _noteWriter(): void {
@@ -154,6 +170,11 @@ class TLSSocket extends Socket {
 
   override _write(bytes: Uint8Array, _: string, done: Done): void {
     if (this._detour) return super._write(bytes, "", done);
+    try {
+      this._start();
+    } catch (error) {
+      return done(error as Error);
+    }
     if (!this.#session) return done(codedError("ERR_SOCKET_CLOSED", "Socket is closed"));
     if (this.secureConnecting) return void (this.#held = () => this._write(bytes, "", done));
     const part = bytes.subarray(0, PART_BYTES);
@@ -224,6 +245,7 @@ class TLSSocket extends Socket {
 function connect(...args: unknown[]): TLSSocket {
   const [options, listener] = connectArguments(args) as [Options, (() => void)?];
   const socket = new TLSSocket(options.socket, options);
+  socket._start();
   if (listener) socket.once("secureConnect", listener);
   if (options.timeout) socket.setTimeout(options.timeout);
   return options.socket ? socket : socket.connect(options);
