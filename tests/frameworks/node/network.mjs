@@ -60,7 +60,7 @@ for (const [index, [name, options, failure]] of [
   ["https", { port: web, ca, servername: "other.test" }, MISNAMED],
   ["https", { port, ca: otherCa, usesAgent: true }, UNTRUSTED],
   ["wss", { port: web, ca }],
-  ["wss", { port: web }, UNTRUSTED],
+  ["wss", { port }, UNTRUSTED],
   ["postgres", JSON.parse(process.env.POSTGRES)],
   ["postgres", JSON.parse(process.env.POSTGRES)],
   ["redis", JSON.parse(process.env.REDIS)],
