@@ -45,8 +45,9 @@ const SCENARIOS = {
     await (await request(`${base}/watched/left`)).body.cancel();
     return until(() => json(`${base}/events/left`), (events) => events.length >= 3);
   },
-  async "a slow client pauses its source"(base) {
-    const response = await request(`${base}/download/1024`);
+  // The node buffers other responses.
+  async "a slow client pauses the source of an event stream"(base) {
+    const response = await request(`${base}/download/1024?type=text/event-stream`);
     await sleep(1000);
     const isPaused = (await json(`${base}/produced`)) < 32;
     await response.body.cancel();

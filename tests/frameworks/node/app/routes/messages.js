@@ -14,7 +14,7 @@ function* chunks(count) {
   for (produced = 0; produced < count; produced++) yield Buffer.alloc(65_536);
 }
 
-messages.get("/download/:mib", (req, res) => pipeline(Readable.from(chunks(req.params.mib * 16)), res).catch((error) => (events.download = [error.code])));
+messages.get("/download/:mib", (req, res) => pipeline(Readable.from(chunks(req.params.mib * 16)), res.type(req.query.type ?? "bin")).catch((error) => (events.download = [error.code])));
 messages.get("/produced", (req, res) => res.json(produced / 16));
 messages.put("/upload", async (req, res) => {
   let size = 0;
