@@ -16,19 +16,23 @@ const get = (url) => post("client/http", { url });
 const CALLEE = "http://callee/start";
 
 before(() => succeed(binary, "deploy --no-build --name callee --replicas 2"));
-after(() => kubectl("delete deployment callee"));
+after(() => kubectl("delete deployment,networkpolicy callee --ignore-not-found"));
 
-test("requests on one kept socket are balanced, and counted for their caller", async () => {
-  const bodies = [];
-  await until(async () => bodies.push((await get(CALLEE)).body), () => new Set(bodies).size === 2);
+async function countedCalls() {
   const node = await kubectl("get nodes -o jsonpath={.items[0].metadata.name}");
   const lines = (await kubectl(`get --raw /api/v1/nodes/${node}/proxy/metrics`)).split("\n");
-  const calls = lines.filter((line) => ["euston_workload_calls_total", 'source="process"', 'workload="callee"', "2xx"].every((part) => line.includes(part)));
-  assert.deepEqual(calls.map((line) => Number(line.split(" ").at(-1))), [bodies.length]);
+  const calls = lines.find((line) => ["euston_workload_calls_total", 'source="process"', 'workload="callee"', "2xx"].every((part) => line.includes(part)));
+  return Number(calls?.split(" ").at(-1) ?? 0);
+}
+
+test("requests on one kept socket are balanced, and counted for their caller", async () => {
+  const [bodies, earlier] = [[], await countedCalls()];
+  await until(async () => bodies.push((await get(CALLEE)).body), () => new Set(bodies).size === 2);
+  assert.equal((await countedCalls()) - earlier, bodies.length);
 });
 
 test("a request and a WebSocket wake a Service", async () => {
-  await kubectl("annotate deployment callee euston.dev/scale-to-zero=1s");
+  await kubectl("annotate deployment callee euston.dev/scale-to-zero=2s");
   const isAtZero = () => until(() => kubectl("get pods -l app=callee -o name"), (names) => names === "");
   await isAtZero();
   assert.match((await get(CALLEE)).body, /uptime/);

@@ -21,6 +21,8 @@ app.get("/memory", (req, res) => res.json(process.memoryUsage.rss()));
 app.use(state, contexts, messages, network);
 
 const server = app.listen(process.env.NATIVE_PORT ?? 3456, () => console.log(`listening on ${server.address().port}`));
+// A WebSocket that wakes the process must not arrive before its listener.
+for (const end = Date.now() + 300; Date.now() < end; );
 acceptWebSockets(server);
 
 app.get("/on-stop/:port", (req, res) => {

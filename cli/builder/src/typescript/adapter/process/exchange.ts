@@ -209,15 +209,19 @@ export function peerOf(address: string): { remoteAddress: string; remoteFamily: 
   return { remoteAddress: address || "127.0.0.1", remoteFamily: address.includes(":") ? "IPv6" : "IPv4" };
 }
 
-function announce(): void {
-  if (!serving.hasListened) serving.port = host.listen();
-  serving.hasListened = true;
+let isAnnounced = false;
+
+/** Makes the container ready, and returns its port. */
+function announce(): number | undefined {
+  if (!isAnnounced) serving.port = host.listen();
+  isAnnounced = serving.hasListened = true;
+  return serving.port;
 }
 
 /** Whether a server that listens now gets requests from the node. Call this only directly before `listen`. */
 export function offersRequests(): boolean {
   needHost("a server");
-  return settings.hasServer && !serving.listener && (announce(), serving.port !== undefined);
+  return settings.hasServer && !serving.listener && announce() !== undefined;
 }
 
 /** Makes `handler` serve the container's ports. */
@@ -228,17 +232,18 @@ export function listen(handler: Handler, port?: number): Listener {
     const message = `cannot listen on port ${port}: a process can have only one HTTP server, which gets the requests to all ports of its container`;
     throw Object.assign(new Error(message), { code: port === serving.listener.port ? "EADDRINUSE" : "ENOTSUP" });
   }
-  announce();
-  const listener = (serving.listener = new Listener(handler, port || (serving.port ?? 80))._update(true));
+  serving.hasListened = true;
+  const listener = (serving.listener = new Listener(handler, port || (announce() ?? 80))._update(true));
   sources.set(ACCEPT_TOKEN, listener);
-  if (serving.port !== undefined) void new Immediate(() => listener.onReady());
+  // The rest of this turn may add a listener for upgrades, without which the node would pass them on as ordinary requests.
+  void new Immediate(() => announce() !== undefined && listener.onReady());
   return listener;
 }
 
 /** The port to connect to. The program's server is at the container's port, whichever it has named. */
 export function actualPort(hostname: string, port: number): number {
   const isOwn = port === serving.listener?.port && (/^(localhost|127(\.\d+){3}|0\.0\.0\.0|\[?::1?\]?)$/.test(hostname) || hostname === process.env.HOSTNAME);
-  return isOwn ? (serving.port ?? port) : port;
+  return isOwn ? (announce() ?? port) : port;
 }
 
 export function waitUntil(work: unknown): void {
