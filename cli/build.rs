@@ -19,7 +19,7 @@ fn main() {
     }
 }
 
-/// The argument that keeps the functions of a request together, if a program links with it. gold and mold refuse the script.
+/// The argument that keeps the functions of a request together, if a program links with it. gold, for one, refuses the script.
 fn code_order() -> Option<String> {
     let argument = format!("-T{}/hot.ld", env::var("CARGO_MANIFEST_DIR").ok()?);
     let directory = env::var_os("OUT_DIR")?;
