@@ -1,5 +1,7 @@
 //! The cost of a call between two pods of one node: in process, and as HTTP over loopback, as
 //! between two ordinary servers. Both use the same handler, so only the transport differs.
+//!
+//! Both run inside this program, so it must be a release build.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};

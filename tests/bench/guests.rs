@@ -1,4 +1,6 @@
 //! Guests of several SDKs, with new and reused sandboxes, in Euston and in `wasmtime serve`.
+//!
+//! Each sample follows a warm-up of 3 s, and counters are those of the server's process.
 
 use std::collections::BTreeMap;
 use std::path::Path;

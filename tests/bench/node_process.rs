@@ -1,4 +1,7 @@
 //! `euston server` with its node in a child process: start, memory and requests beside a baseline binary, crashes and reloads.
+//!
+//! Each round starts new processes, and loads the binaries in alternating bursts of 250 ms at 32 connections. It then kills the node's
+//! process, and reloads once under load.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,4 +1,8 @@
 //! Goodput at multiples of a CPU-bound application's capacity, and its recovery, beside `wasmtime serve`.
+//!
+//! A fixed number of clients finds the capacity. Then 2, 5 and 10 times as many requests are sent at a fixed rate for `--load-seconds`.
+//! Clients leave after 3 s. A response counts if it comes within 1 s and before the load ends. Recovery is the latency at half of the
+//! capacity, 2 s later.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,4 +1,7 @@
 //! Many applications on one node, each with a Deployment, a mounted Secret, a Service and a TLS host.
+//!
+//! An application counts once it responds with its own certificate. Its pod has no service links. At a tenth of `--sites` and at all,
+//! the last 100 are added one at a time. Memory is the growth of the resident size.
 
 use std::net::SocketAddr;
 use std::ops::Range;

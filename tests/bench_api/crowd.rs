@@ -1,5 +1,7 @@
 //! The effect on other clients of thousands of watches, idle connections, and many concurrent large
 //! lists. The load is limited in size and time, and ends with the measurement.
+//!
+//! It has 10,000 watches, 3,000 idle connections, and 16 clients that list 25 MB each. Use a server with `--no-agent`.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,4 +1,6 @@
 //! One tenant floods the API while another tenant and two nodes use it, with and without priority and fairness.
+//!
+//! The first keeps 256 requests in flight, and ignores `Retry-After`. The second reads and renews a Lease in turn, 5 ms apart.
 
 use std::collections::BTreeMap;
 use std::path::Path;

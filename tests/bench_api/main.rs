@@ -13,6 +13,9 @@
 //!
 //! With `--pid` (once for each server) it reports the servers' cost per request. The clients run in
 //! this process, on the same machine, so the results are for comparison and are not upper limits.
+//!
+//! To measure kube-apiserver without a controller manager, start it with `--disable-admission-plugins ServiceAccount`, and finalize the
+//! namespace `bench-api` by hand at the end. With etcd 3.4.16, add `--watch-cache-sizes configmaps#0`, or the watch step fails.
 
 mod cluster;
 mod crowd;

@@ -1,4 +1,6 @@
 //! The cost of server settings: pod creation by a service account on new clusters, with the defaults and with other flags.
+//!
+//! The two alternate for seven rounds.
 
 use std::path::Path;
 use std::time::Instant;

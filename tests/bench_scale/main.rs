@@ -1,4 +1,4 @@
-//! Measures how the control plane does with many nodes and pods. docs/internals/benchmarks.md shows how to use it.
+//! Measures how the control plane does with many nodes and pods.
 //!
 //! ```sh
 //! bench-scale scheduler                                  # decisions alone, in memory
@@ -6,6 +6,12 @@
 //! bench-scale cluster --kubeconfig FILE --pid PID        # one that runs
 //! bench-scale heartbeats                                 # what heartbeats cost
 //! ```
+//!
+//! `cluster` stops adding pods after `--seconds`, so a slow machine measures fewer. With a high `--at-once`, the latencies are mostly
+//! queueing time.
+//!
+//! To count work per pod, put uprobes on `PodSpec`'s decoder, encoder and `clone`, and on `__rust_alloc` and `__rust_realloc`, in a
+//! binary with symbols. Subtract the counts of `perf stat` for two numbers of pods.
 
 mod cluster;
 mod costs;

@@ -1,4 +1,6 @@
 //! SQLite on a claim and replicated, on three servers and two agents, beside dqlite.
+//!
+//! The guest is `spin-bank`. `--data dumps` needs `sqlite3`, and Debian's package `go-dqlite` has the program for `--dqlite`.
 
 mod dqlite;
 mod dumps;

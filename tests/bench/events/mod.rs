@@ -1,4 +1,12 @@
 //! Brokers and Triggers on three servers and two agents, beside NATS. Each case has a new cluster.
+//!
+//! Events have 1 KiB of data, and each producer has one connection and one event in flight.
+//!
+//! - `zero`: each application gets one event in turn, three times. The guest reads the clock when its handler starts, and a start
+//!   before the producer has the 202 counts as 0.
+//! - `idle`: the servers' CPU time and context switches are read without Triggers and with Ready ones, for twice `--load-seconds`.
+//! - `backlog`: each server's resident memory is read before and 5 s after 512 producers fill one backlog, for at most 4 minutes.
+//! - `delayed`: the same, with delays that are spread evenly from one hour to a day.
 
 mod broker;
 mod nats;

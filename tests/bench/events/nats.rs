@@ -1,5 +1,8 @@
 //! Three `nats-server` processes with a JetStream stream of three replicas that syncs every write, and a client.
 //! See <https://docs.nats.io/reference/reference-protocols/nats-protocol>.
+//!
+//! They have neither TLS nor authentication. The stream is in files with `sync_interval: always`, and its durable push consumer
+//! acknowledges explicitly.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,4 +1,8 @@
 //! Events per second, and what each costs. NATS and Euston take turns, because the machine's speed varies.
+//!
+//! 64 producers post with TLS and a ServiceAccount's token: to the leader, to all servers, and through a pod. The Trigger has no
+//! subscriber until the rows `consumed`, in which this program is the subscriber. Each round has new clusters, and a row is its median
+//! round. This program must be a release build.
 
 use std::net::SocketAddr;
 use std::path::Path;

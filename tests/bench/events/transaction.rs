@@ -1,4 +1,8 @@
 //! A row and its event in one transaction, beside a commit that a POST follows.
+//!
+//! 1, 4 and 64 producers call `spin-orders` on the agent that owns its database. It inserts a row and an event in one transaction of
+//! four calls, or in one call with a SQL trigger. Each is compared with the same SQL for the row alone, followed by a POST. This
+//! program is the subscriber. The methods alternate, and a row is its median round.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,5 +1,10 @@
 #!/usr/bin/env python3
-"""Measures how soon a second application of a language is Ready, and the memory of many. See docs/internals/benchmarks.md."""
+"""Measures how soon a second application of a language is Ready, and the memory of many.
+
+It builds Django, Flask, Express, Hono and Koa in process mode, and times `euston deploy --no-build`, which includes the push and a
+first request. A watch sees each Deployment's creation and readiness. Further applications are copies with another digest, so that each
+has its own snapshot. Memory is the PSS of the server and its node, after five requests to each.
+"""
 
 import argparse
 import itertools

@@ -1,5 +1,11 @@
 #!/usr/bin/env python3
-"""Compares quiet applications with a separate process, beside a flood from another namespace. See docs/internals/benchmarks.md."""
+"""Compares quiet applications with a separate process, beside a flood from another namespace.
+
+`wrk -c2000` floods handlers, resident servers, socket servers or static sites. One pod of each kind in another namespace, and `wasmtime
+serve` as the separate process, each get one request at a time with pauses of up to 30 ms. They start 2 s into the flood. With
+`--entry`, the flood enters through an agent without pods, and quiet clients use both nodes. Each binary has its own server, the
+binaries alternate, and each cell is a median.
+"""
 
 import argparse
 import http.client

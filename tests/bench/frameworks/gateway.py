@@ -1,5 +1,10 @@
 #!/usr/bin/env python3
-"""Compares the gateway with nginx before `wasmtime serve`, and adds routes to many. See docs/internals/benchmarks.md."""
+"""Compares the gateway with nginx before `wasmtime serve`, and adds routes to many.
+
+It needs openssl and the guest `hello-p3`. Both sides reuse an instance for 128 requests, and may use all cores. nginx keeps its
+connections to `wasmtime serve`, and sets fewer forwarded headers than Euston. A new route is timed from the start of its POST until a
+client that polls gets its first response.
+"""
 
 import argparse
 import base64

@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Compares a download over TLS from a Go server, in a pod and natively on one thread. See docs/internals/benchmarks.md."""
+"""Compares a download over TLS from a Go server, in a pod and natively on one thread.
+
+curl downloads 1 GiB with AES-128-GCM. The figures are the medians of five alternating rounds.
+"""
 
 import argparse
 import os

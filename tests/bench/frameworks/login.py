@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the password check of a Django and a Werkzeug login, in a pod and under gunicorn. See docs/internals/benchmarks.md."""
+"""Compares the password check of a Django and a Werkzeug login, in a pod and under gunicorn."""
 
 import argparse
 import os

@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""Compares password hashes, signatures and gzip in a JavaScript pod with Node.js. See docs/internals/benchmarks.md."""
+"""Compares password hashes, signatures and gzip in a JavaScript pod with Node.js.
+
+One request at a time checks a password, with bcrypt at cost 10 or the defaults of Argon2 and scrypt, derives SCRAM's key, signs a
+token, or compresses a page. The figures are the medians of three rounds.
+"""
 
 import argparse
 import os

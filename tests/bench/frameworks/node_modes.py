@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Compares Hono as a process, as a handler and under Node.js. See docs/internals/benchmarks.md."""
+"""Compares Hono as a process, as a handler and under Node.js.
+
+Each gets 32 connections in turn. The figures are the medians of five rounds of 2 s.
+"""
 
 import argparse
 import os

@@ -1,5 +1,17 @@
 #!/usr/bin/env python3
-"""Compares a pod in process mode with the native process, for FastAPI, Django and Express. See docs/internals/benchmarks.md."""
+"""Compares a pod in process mode with the native process, for FastAPI, Django and Express.
+
+Each application of tests/frameworks/bench/process runs on a new `euston server` with a limit of 128 MiB, beside uvicorn with uvloop and
+httptools, gunicorn with one worker, or Node.js. Memory is the PSS of the whole cluster, or of the native server's processes. The rows
+are:
+
+- idle: the growth for each added copy that has served a request, from 1 to 11 pods and from 1 to 3 native servers.
+- level: the growth after a warm-up of 2 s, and the cost per request, under wrk with 32 connections.
+- blocking: 20 concurrent requests whose views sleep, in FastAPI's pool or with 20 threads of WSGI.
+- stream: a body in each direction, in parts of 64 KiB.
+- edit: the time from saving a file to the changed response, without the rollout check. The native figure is a start.
+- start: the first response of a Deployment at zero, or of a new native process.
+"""
 
 import argparse
 import http.client
@@ -238,7 +250,7 @@ def measure_application(name: str, options: Options, scratch: Path) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("euston", type=lambda text: Path(text).resolve(), help="the binary to measure")
     parser.add_argument("--only", nargs="+", choices=APPLICATIONS, default=list(APPLICATIONS))
     parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS)

@@ -1,5 +1,10 @@
 #!/usr/bin/env python3
-"""Compares reused sandboxes and key-value gets with earlier releases and `wasmtime serve`. See docs/internals/benchmarks.md."""
+"""Compares reused sandboxes and key-value gets with earlier releases and `wasmtime serve`.
+
+All servers get a second of load in each alternating round, with 128 requests per sandbox. The peer is tuned. A ratio is the median of
+the rounds' ratios, with a bootstrap interval of 95 %. A get is compared with a request that only opens the bucket. CPU time is that of
+the server and its node.
+"""
 
 import argparse
 import random

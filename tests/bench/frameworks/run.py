@@ -1,5 +1,17 @@
 #!/usr/bin/env python3
-"""Compares FastAPI with uvicorn, Hono with Node.js and static files with nginx. See docs/internals/benchmarks.md."""
+"""Compares FastAPI with uvicorn, Hono with Node.js and static files with nginx.
+
+It needs 5 GB of memory. The applications of tests/frameworks/bench run in handler mode, each in a new `euston dev`. Their route
+converts a parameter and returns JSON. Each peer is one process without an access log: uvicorn with uvloop and httptools,
+`@hono/node-server`, and nginx with `sendfile`.
+
+- Rates and costs are the medians of alternating rounds of wrk with 32 connections, after a warm-up. Counters are those of the server's
+  process, which for Euston is the whole cluster and may use every core.
+- A first response is that of a Deployment at zero whose node has its compiled code, or of a peer's new process whose files are in the
+  page cache. It is the median of three.
+- Memory is the PSS, 5 s after the last request: the cluster's growth from empty to `--copies` replicas, with the image and its code, or
+  the sum of as many processes.
+"""
 
 import argparse
 import json
@@ -186,7 +198,7 @@ def static(options: Options, scratch: Path) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("euston", type=lambda text: Path(text).resolve(), help="the binary to measure")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument("--seconds", type=int, default=3, help="of load in each round")

@@ -1,4 +1,11 @@
 //! A quiet namespace's requests, alone and beside a namespace that floods the pools that they share.
+//!
+//! The cluster has three servers and two agents. The quiet namespace gets 50 requests a second of each of four kinds, for three times
+//! `--load-seconds`: alone, and 15 s into the flood on its node. With `--wasmtime`, a separate process gets quiet requests too.
+//!
+//! The flood has 50 CPU-bound pods, 4,200 sleeping requests, 2,500 event streams across nodes, 4,000 idle connections, 500 clients of a
+//! bucket, a database and a Broker, 1,100 mounted Secrets, 12 new images, and 8 commands that open 1,000 files each and write without
+//! pause. It does not fill the disk, and needs 20,000 file descriptors.
 
 mod flood;
 

@@ -1,4 +1,8 @@
 //! Servers that listen on a socket, beside their native builds and nginx.
+//!
+//! Each sample follows a warm-up of 1 s. nginx is one process that keeps its connections to the native server, and only its own
+//! counters are read. Each idle connection has made one request. The time from zero includes connecting to the HTTP port, with the code
+//! loaded.
 
 mod native;
 mod pod;

@@ -1,4 +1,5 @@
-// Measures the dashboard's first view on a cluster of hollow nodes. See docs/guides/dashboard.md.
+// Measures the dashboard's first view on a cluster of hollow nodes.
+// Each run times a new dashboard process and browser context, from navigation to a complete overview.
 //
 //   EUSTON=target/release/euston node tests/e2e/dashboard/first-view.mjs [PODS [RUNS]]
 

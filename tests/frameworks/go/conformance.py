@@ -3,6 +3,9 @@
 
 Needs go and kubectl in PATH, and a cluster on this machine from `euston dev --allow-host-path`.
 It fails unless every package runs to its end and only the tests of conformance.txt fail.
+
+Two files that test Go's stand-ins for sockets on wasip1 are left out. For `os`, the tests' exceptions for wasip1 are removed, so that
+modes, pipes and links are tested.
 """
 
 import argparse

@@ -4,6 +4,12 @@
 //
 // It needs `euston`, `kubectl`, `unshare` and `ip`. PROJECT is a scratch directory, and gets the output of each failed test in .failures.json.
 // A MODULE may be any start of a file's name after `test-`. The variable TEST_SECONDS replaces the time limit of 30 s.
+// The published counts allow a file 30 s of CPU time (45 s for `net`), so raise that limit on a busy machine.
+//
+// The driver replaces the suite's `common` module, and does not compare the text of warnings. It skips the files that Node.js itself fails
+// with it; for the files of 24.21.0, that was Node.js 24.16.0. Few tests of `dns` and `tls` remain, so tests/frameworks/node compares these
+// modules with Node.js against real servers. The servers of the files of `http` listen on a socket, so ../http.mjs covers requests from
+// the node and through it. Three files of `zlib` fail because they change `buffer.kMaxLength`, and one expects Node.js's window for Brotli.
 
 import { execFile, execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";

@@ -2,6 +2,10 @@
 """Runs CPython's tests of the modules that the adapter supplies or changes in a pod, and prints the counts.
 
 Needs kubectl and the cluster of KUBECONFIG. Some tests resolve public names, so run that cluster in a network namespace of its own.
+
+The driver enables the tests with sockets and threads, which CPython skips on WASI. A test fails if it exceeds `--seconds`; with a debug
+build, some tests of `os` and `tarfile` need several times the default. `ssl` has no server side, which many tests of clients need, so
+../process/check.py compares these clients with native ones against separate servers.
 """
 
 import argparse
