@@ -41,5 +41,9 @@ fn table(adapter: &Path) -> io::Result<String> {
         }
     }
     rows.sort();
-    Ok(format!("&[\n{}]", rows.concat()))
+    // Each crate that uses a constant gets its own copy of the data, unless that is in a static.
+    let (count, rows) = (rows.len(), rows.concat());
+    Ok(format!(
+        "{{ static FILES: [(&str, &[u8]); {count}] = [\n{rows}]; &FILES }}"
+    ))
 }
