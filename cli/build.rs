@@ -1,4 +1,4 @@
-//! Records the commit of a release build, and orders its code.
+//! Records the commit of a release build, and passes the linker the arguments that order its code and make it smaller.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,15 +13,19 @@ fn main() {
         println!("cargo::rustc-env=EUSTON_COMMIT={commit}");
     }
     println!("cargo::rerun-if-changed=hot.ld");
-    match code_order() {
-        Some(argument) => println!("cargo::rustc-link-arg-bins={argument}"),
-        None => println!("cargo::warning=the linker refuses hot.ld, so requests will be slower"),
+    let script = format!(
+        "-T{}/hot.ld",
+        env::var("CARGO_MANIFEST_DIR").unwrap_or_default()
+    );
+    if pass_to_linker(&script).is_none() {
+        println!("cargo::warning=the linker refuses hot.ld, so requests will be slower");
     }
+    // Identical functions then share their code. GNU ld lacks this option.
+    pass_to_linker("-Wl,--icf=all");
 }
 
-/// The argument that keeps the functions of a request together, if a program links with it. gold, for one, refuses the script.
-fn code_order() -> Option<String> {
-    let argument = format!("-T{}/hot.ld", env::var("CARGO_MANIFEST_DIR").ok()?);
+/// Adds an argument to the link of the binary, if a small program links with it. gold, for one, refuses a script.
+fn pass_to_linker(argument: &str) -> Option<()> {
     let directory = env::var_os("OUT_DIR")?;
     let source = Path::new(&directory).join("probe.rs");
     fs::write(&source, "fn main() {}").ok()?;
@@ -34,7 +38,8 @@ fn code_order() -> Option<String> {
         .arg(directory)
         .arg(source)
         .output();
-    output.ok()?.status.success().then_some(argument)
+    let links = output.ok()?.status.success();
+    links.then(|| println!("cargo::rustc-link-arg-bins={argument}"))
 }
 
 /// The checked-out commit, unless the sources are no Git checkout or the caller has set `EUSTON_COMMIT`.
