@@ -39,6 +39,10 @@ pub(crate) const SHARDS_MAX: u32 = 16;
 /// Idle slots that stay bound to the module that used them last, so that the next request of that
 /// module finds its pages mapped. More apps than this, called in turn, remap at every call.
 pub(crate) const WARM_SLOTS: u32 = 128;
+/// The size up to which any data segments become a memory image. This is wasmtime's default.
+const SPARSE_IMAGE_BYTES: u64 = 16 << 20;
+/// The same as a multiple of a larger binary's size. The compiler's memory limit grows faster.
+const IMAGE_BYTES_PER_BYTE: u64 = 4;
 
 /// Builds the engine for `plan`. If the host refuses the address space, tries smaller plans and
 /// finally one without pools. Also returns the plan that was used.
@@ -100,8 +104,30 @@ pub(crate) fn cpu_features() -> String {
 ///
 /// # Errors
 /// A feature is unknown, or wasmtime rejects the configuration.
-#[allow(unsafe_code)] // see SAFETY
 pub(crate) fn without_sandboxes(cpu_features: Option<&str>) -> Result<Engine, String> {
+    Engine::new(&optimized_code(cpu_features)?).map_err(|error| wasmtime_chain(&error))
+}
+
+/// An engine that compiles one binary of this size, and allows its memory images to be sparse.
+///
+/// Sandboxes share a memory image until they write to it. By default, wasmtime makes none above [`SPARSE_IMAGE_BYTES`] unless data
+/// fills half of it, and a snapshot's heap often has more free space. It then compiles code that copies each of thousands of segments
+/// into every sandbox.
+///
+/// # Errors
+/// wasmtime rejects the configuration.
+pub(crate) fn for_binary(mut config: Config, wasm_bytes: u64) -> Result<Engine, String> {
+    let image_bytes = wasm_bytes.saturating_mul(IMAGE_BYTES_PER_BYTE);
+    config.memory_guaranteed_dense_image_size(image_bytes.max(SPARSE_IMAGE_BYTES));
+    Engine::new(&config).map_err(|error| wasmtime_chain(&error))
+}
+
+/// The settings of [`without_sandboxes`].
+///
+/// # Errors
+/// A feature is unknown.
+#[allow(unsafe_code)] // see SAFETY
+pub(crate) fn optimized_code(cpu_features: Option<&str>) -> Result<Config, String> {
     let mut config = code();
     if let Some(features) = cpu_features {
         let isa = native_isa()?;
@@ -118,7 +144,14 @@ pub(crate) fn without_sandboxes(cpu_features: Option<&str>) -> Result<Engine, St
             unsafe { config.cranelift_flag_enable(feature) };
         }
     }
-    Engine::new(&config).map_err(|error| wasmtime_chain(&error))
+    Ok(config)
+}
+
+/// The settings of [`baseline`].
+pub(crate) fn baseline_code() -> Config {
+    let mut config = code();
+    with_large_stack(&mut config).strategy(Strategy::Winch);
+    config
 }
 
 /// An engine for Winch's code, which allocates sandboxes on demand.
@@ -126,7 +159,7 @@ pub(crate) fn without_sandboxes(cpu_features: Option<&str>) -> Result<Engine, St
 /// # Errors
 /// Winch does not support this machine.
 pub(crate) fn baseline() -> Result<Engine, String> {
-    with_large_stack(code().strategy(Strategy::Winch))
+    Engine::new(&baseline_code()).map_err(|error| wasmtime_chain(&error))
 }
 
 /// An engine that runs the main engine's code, and allocates sandboxes on demand.
@@ -134,14 +167,13 @@ pub(crate) fn baseline() -> Result<Engine, String> {
 /// # Errors
 /// wasmtime rejects the configuration.
 pub(crate) fn large_stack() -> Result<Engine, String> {
-    with_large_stack(&mut code())
+    Engine::new(with_large_stack(&mut code())).map_err(|error| wasmtime_chain(&error))
 }
 
-fn with_large_stack(config: &mut Config) -> Result<Engine, String> {
+fn with_large_stack(config: &mut Config) -> &mut Config {
     config
         .max_wasm_stack(LARGE_STACK_BYTES)
-        .async_stack_size(LARGE_STACK_BYTES + STACK_BYTES - GUEST_STACK_BYTES);
-    Engine::new(config).map_err(|error| wasmtime_chain(&error))
+        .async_stack_size(LARGE_STACK_BYTES + STACK_BYTES - GUEST_STACK_BYTES)
 }
 
 fn config(plan: &PoolPlan, page_scan: bool) -> Config {
@@ -242,6 +274,21 @@ pub(crate) mod tests {
             table.set(&mut store, index, Ref::Func(function)).unwrap();
         }
         address
+    }
+
+    #[test]
+    fn a_sparse_snapshot_becomes_a_memory_image_in_proportion_to_its_size() {
+        let half = "a".repeat(3 << 20);
+        for (extent, is_image) in [(20 << 20, true), (100 << 20, false)] {
+            let last = extent - half.len();
+            let text = format!(
+                r#"(module (memory 1600) (data (i32.const 0) "{half}") (data (i32.const {last}) "{half}"))"#
+            );
+            let wasm = wat::parse_str(text).unwrap();
+            let engine = for_binary(code(), wasm.len() as u64).unwrap();
+            let compiled = engine.precompile_module(&wasm).unwrap();
+            assert_eq!(compiled.len() >= extent, is_image, "{extent} bytes");
+        }
     }
 
     #[test]

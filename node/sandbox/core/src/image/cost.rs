@@ -5,7 +5,10 @@
 //! quadratic in the function's length: 100 KB of code can take all of a node's memory. Ordinary
 //! code stays far below that.
 
-use wasmparser::{BinaryReaderError, FunctionBody, Operator, Parser, Payload};
+use std::collections::BTreeMap;
+use wasmparser::{
+    BinaryReaderError, DataKind, DataSectionReader, FunctionBody, Operator, Parser, Payload,
+};
 
 /// The limit on values at one function's merge points; each takes about 20 bytes. Interpreters have
 /// the largest functions: JavaScript's has 230,000, Python's 120,000.
@@ -18,6 +21,8 @@ const COUNTED_MAX: u64 = 20 * VALUES_MAX;
 pub(crate) const LITTLE_BYTES: usize = 512 << 10;
 const LITTLE_FUNCTION_BYTES: usize = 48 << 10;
 const LITTLE_VALUES: u64 = 500_000;
+/// The same for the memory images of all its modules, in which the compiler fills the gaps between data segments.
+const LITTLE_IMAGE_BYTES: u64 = 16 << 20;
 /// Thresholds from which compiling may take minutes or gigabytes: the size of a binary, and the
 /// values of one function. The cost grows much faster than the values: 2 million take seconds, 10
 /// million take hours.
@@ -58,7 +63,11 @@ impl CompileCost {
     fn estimate(wasm: &[u8], much_bytes: usize) -> Self {
         let mut count = Count::default();
         let (mut all, mut most, mut longest) = (0, 0, 0);
+        let mut image_bytes = 0_u64;
         for part in Parser::new(0).parse_all(wasm).map_while(Result::ok) {
+            if let Payload::DataSection(segments) = &part {
+                image_bytes = image_bytes.saturating_add(image_bytes_max(segments.clone()));
+            }
             let Payload::CodeSectionEntry(body) = part else {
                 continue;
             };
@@ -73,14 +82,39 @@ impl CompileCost {
                 break;
             }
         }
-        let little =
-            wasm.len() <= LITTLE_BYTES && longest <= LITTLE_FUNCTION_BYTES && all <= LITTLE_VALUES;
+        let little = wasm.len() <= LITTLE_BYTES
+            && longest <= LITTLE_FUNCTION_BYTES
+            && all <= LITTLE_VALUES
+            && image_bytes <= LITTLE_IMAGE_BYTES;
         match little {
             true => Self::Little,
             false if wasm.len() >= much_bytes || most > MUCH_VALUES => Self::Much,
             false => Self::Some,
         }
     }
+}
+
+/// The sum, over a module's memories, of the distance from the first to the last data segment.
+fn image_bytes_max(segments: DataSectionReader<'_>) -> u64 {
+    let mut ranges = BTreeMap::new();
+    for segment in segments.into_iter().map_while(Result::ok) {
+        let DataKind::Active {
+            memory_index,
+            offset_expr,
+        } = segment.kind
+        else {
+            continue;
+        };
+        let offset = match offset_expr.get_operators_reader().read() {
+            Ok(Operator::I32Const { value }) => value.cast_unsigned().into(),
+            Ok(Operator::I64Const { value }) => value.cast_unsigned(),
+            _ => continue,
+        };
+        let (first, last) = ranges.entry(memory_index).or_insert((offset, offset));
+        (*first, *last) = (offset.min(*first), offset.max(*last));
+    }
+    let distances = ranges.into_values().map(|(first, last)| last - first);
+    distances.fold(0, u64::saturating_add)
 }
 
 /// A merge point: the end of a block or the start of a loop.
@@ -199,6 +233,16 @@ mod tests {
     fn a_snapshot_does_not_queue_with_long_compilations() {
         let costs = [30, 64].map(|mib| CompileCost::of_snapshot(&vec![0; mib << 20]));
         assert_eq!(costs, [CompileCost::Some, CompileCost::Much]);
+    }
+
+    #[test]
+    fn a_small_binary_with_large_memory_images_is_not_cheap() {
+        let module = r#"(core module (memory 256) (data (i32.const 0) "a") (data (i32.const 15000000) "b"))"#;
+        let costs = [1, 2].map(|count| {
+            let text = format!("(component {})", module.repeat(count));
+            CompileCost::of(&wat::parse_str(text).unwrap())
+        });
+        assert_eq!(costs, [CompileCost::Little, CompileCost::Some]);
     }
 
     #[test]

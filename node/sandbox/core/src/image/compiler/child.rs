@@ -34,14 +34,15 @@ fn answer() -> io::Result<()> {
     let request = Request::read(&mut parent)?;
     limit_resources(request.bounds)?;
     let cpu_features = request.read_cpu_features(&mut parent)?;
-    let engine = match request.tier {
+    let config = match request.tier {
         Tier::Optimized => {
             // Compilation can proceed at normal priority if this fails.
             let _ = setpriority_process(None, NICENESS.max(getpriority_process(None).unwrap_or(0)));
-            engine::without_sandboxes(cpu_features.as_deref())
+            engine::optimized_code(cpu_features.as_deref())
         }
-        Tier::Baseline => engine::baseline(),
+        Tier::Baseline => Ok(engine::baseline_code()),
     };
+    let engine = config.and_then(|config| engine::for_binary(config, request.wasm_bytes));
     // Before the first untrusted byte.
     confine()?;
     let mut wasm = Vec::with_capacity(request.wasm_bytes.try_into().unwrap_or(0));
