@@ -123,10 +123,18 @@ def read_uv_files() -> Settings:
     settings: Settings = {}
     if os.environ.get("UV_NO_CONFIG", "").lower() not in ("1", "true", "yes", "on"):
         system = [directory / "uv/uv.toml" for directory in system_directories()]
-        project = [directory / name for directory in (Path.cwd(), *Path.cwd().parents) for name in ("uv.toml", "pyproject.toml")]
-        for paths in (system, [user_directory() / "uv/uv.toml"], project):
+        for paths in (system, [user_directory() / "uv/uv.toml"], project_files()):
             settings |= next((found for found in map(read_uv_file, paths) if found is not None), {})
     return settings
+
+
+def project_files() -> list[Path]:
+    """The files in which uv looks for a project's settings, in order."""
+    return [directory / name for directory in (Path.cwd(), *Path.cwd().parents) for name in ("uv.toml", "pyproject.toml")]
+
+
+def project_configures_uv() -> bool:
+    return any(read_uv_file(path) is not None for path in project_files())
 
 
 def read_uv_file(path: Path) -> Settings | None:

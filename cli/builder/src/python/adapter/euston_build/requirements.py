@@ -6,7 +6,8 @@ import hashlib
 import json
 import os
 import re
-from collections.abc import Sequence
+import subprocess
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
@@ -17,7 +18,7 @@ from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
 from . import choices
-from .mirror import without_credentials
+from .mirror import project_configures_uv, without_credentials
 from .native import recipes, wheels
 from .project import with_included
 from .system import BuildError, HashError, PackageError, cached, failure, say, warn
@@ -43,6 +44,15 @@ MARKERS = {
     "python_version": PYTHON,
     "sys_platform": "wasi",
 }
+
+# Environments like a sandbox. They include Linux, because uv requires a wheel for one of them if a package has no source.
+SANDBOX = (
+    f"python_version == '{PYTHON}' and implementation_name == 'cpython' and platform_python_implementation == 'CPython'"
+    " and os_name == 'posix' and sys_platform != 'win32' and sys_platform != 'darwin'"
+)
+OTHER_ENVIRONMENTS = f"""
+  If only another system or a later Python has this conflict, exclude it under [tool.uv] in pyproject.toml, as with:
+  environments = ["python_version <= '{PYTHON}'"]"""
 
 STATE = Path(".euston", "python-state")
 # The name of each file that `list_option` writes.
@@ -179,6 +189,18 @@ def compile_command(toolchain: Toolchain, request: Request) -> tuple[list[str | 
     return command, [toolchain.id, indexes, texts, asdict(request), choices.read().override, wheels.supplied()]
 
 
+def solve(uv: Callable[[list[str | Path]], subprocess.CompletedProcess[str]], command: list[str | Path]) -> subprocess.CompletedProcess[str]:
+    """Runs a resolution. After a conflict it resolves only for SANDBOX, because pins from one machine may not suit Windows or a later Python."""
+    result = uv(command)
+    # uv takes that limit only from a project's settings, and reads those of one project.
+    if result.returncode == 0 or "No solution found" not in result.stderr or project_configures_uv():
+        return result
+    text = f'[tool.uv]\nenvironments = ["{SANDBOX}"]\n'
+    limit = cached(f"limits/{digest([text])[:20]}", lambda target: write_text(target / "pyproject.toml", text))
+    # uv would look for a group without a path in that directory.
+    return uv([*(re.sub("^--group=", "--group=pyproject.toml:", str(word)) for word in command), "--project", limit])
+
+
 def compile_lock(toolchain: Toolchain, lock: Path, request: Request) -> dict[str, Package]:
     """Keeps the versions of the previous result for as long as the request allows them."""
     command, inputs = compile_command(toolchain, request)
@@ -186,10 +208,10 @@ def compile_lock(toolchain: Toolchain, lock: Path, request: Request) -> dict[str
         say(f"Resolving {request.lines[0] if len(request.lines) == 1 and not request.also_reads else 'the dependencies'}")
         if request.preferred:
             write_text(lock, request.preferred)
-        result = toolchain.uv([*command, "--output-file", lock])
+        result = solve(toolchain.uv, [*command, "--output-file", lock])
         if result.returncode != 0:
             error = failure(f"cannot resolve the dependencies for Python {PYTHON}", result)
-            raise PackageError(str(error), UNBUILT.findall(result.stderr)[:1])
+            raise PackageError(str(error) + OTHER_ENVIRONMENTS * ("for split" in result.stderr and project_configures_uv()), UNBUILT.findall(result.stderr)[:1])
         mark_current(lock, inputs)
     return select(read_toml(lock), request.markers)
 

@@ -11,7 +11,7 @@ from packaging.utils import canonicalize_name
 from . import choices, graph
 from .graph import Graph
 from .project import with_included
-from .requirements import Package, Request, compile_command, is_current, mark_current, write_text
+from .requirements import Package, Request, compile_command, is_current, mark_current, solve, write_text
 from .system import cached, failure, warn
 from .toolchain import Toolchain
 
@@ -36,7 +36,7 @@ def run(toolchain: Toolchain, state: Path, request: Request, packages: dict[str,
             pins = [pin for pin in request.pins if choices.name_of(pin) not in replaced]
             empty = [empty_package(name, allowed.get(name, "0")) for name in replaced]
             command, _ = compile_command(toolchain, replace(request, excludes=[], pins=pins, overrides=[*request.overrides, *empty]))
-            result = toolchain.uv_once(["pip", *command, *options, "--no-header", "--output-file", output])
+            result = solve(toolchain.uv_once, ["pip", *command, *options, "--no-header", "--output-file", output])
             if result.returncode == 0:
                 mark_current(output, inputs)
                 break

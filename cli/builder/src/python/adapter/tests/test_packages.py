@@ -10,7 +10,7 @@ import pytest
 from conftest import Index
 from euston_build import check, graph, mirror, packages, resolution
 from euston_build.native import wheels
-from euston_build.requirements import MARKERS, STATE
+from euston_build.requirements import MARKERS, STATE, location
 from euston_build.system import BuildError
 from euston_build.toolchain import Toolchain
 
@@ -206,6 +206,52 @@ def test_a_lock_for_another_system_or_python_keeps_its_versions(project: Project
     project.lock()
     project.index.add("queue", version="2")
     assert project.resolve() == "queue1 shim1"
+
+
+@pytest.mark.parametrize("other", ["python_version >= '3.15'", "sys_platform == 'win32'", "platform_python_implementation == 'PyPy'"])
+@pytest.mark.parametrize("kind", ["requirements.txt", "pyproject.toml", "poetry.lock"])
+def test_a_conflict_on_another_system_or_python_does_not_matter(project: Project, kind: str, other: str) -> None:
+    project.require("poetry.lock" if kind == "poetry.lock" else "requirements.txt")
+    project.index.add("queue", metadata=f"Requires-Dist: wire\nRequires-Dist: wire>=2; {other}\nRequires-Dist: gunicorn\n")
+    if kind == "pyproject.toml":
+        Path("requirements.txt").unlink()
+        project.declare("queue==1", "wire==1")
+    elif kind == "requirements.txt":
+        Path(kind).write_text("queue==1\nwire==1\n")
+    assert project.resolve() == "queue1 wire1"
+    assert "tools: gunicorn" in project.said and "warning" not in project.said
+
+
+def test_groups_and_local_and_native_wheels_are_found_despite_such_a_conflict(project: Project) -> None:
+    project.index.add("queue", metadata="Requires-Dist: wire>=2; sys_platform == 'win32'\n", native=True)
+    project.index.add("wire")
+    project.declare("queue", more="[dependency-groups]\nserve = ['wire==1']")
+    assert project.resolve(extras=["serve"]) == "queue1 wire1"
+    Path("pyproject.toml").unlink()
+    wheel = Path("wire-1-py3-none-any.whl")
+    wheel.write_bytes(project.index.files[f"/{wheel}"])
+    Path("requirements.txt").write_text(f"queue\n./{wheel}\n")
+    assert project.resolve() == "queue1 wire1"
+    assert location(next(one.entry["archive"] for one in project.packages if one.name == "wire"), STATE) == wheel.resolve().as_uri()
+
+
+def test_a_conflict_in_the_sandbox_fails(project: Project) -> None:
+    project.require("requirements.txt")
+    Path("requirements.txt").write_text("queue==2\nwire==1\n")
+    with pytest.raises(BuildError, match="depends on wire>=2"):
+        project.resolve()
+
+
+def test_a_project_with_settings_for_uv_keeps_them_and_can_limit_the_environments(project: Project) -> None:
+    project.require("requirements.txt")
+    Path("requirements.txt").unlink()
+    project.index.add("queue", metadata="Requires-Dist: wire\nRequires-Dist: wire>=2; python_version >= '3.15'\n")
+    settings = "[tool.uv]\nconstraint-dependencies = ['wire<2']\n"
+    project.declare("queue==1", more=settings)
+    with pytest.raises(BuildError) as error:
+        project.resolve()
+    project.declare("queue==1", more=settings + re.findall("environments = .*", str(error.value))[0])
+    assert project.resolve() == "queue1 wire1"
 
 
 @pytest.mark.parametrize("install", ["project", "dependencies"])
