@@ -111,11 +111,12 @@ impl Probe {
         create(&self.client, "/api/v1/namespaces/default/pods", pod).await;
     }
 
-    /// Without the node's hints about failed calls.
+    /// Without the node's hints about failed calls and optimised code.
     async fn log(&self, name: &str) -> String {
         let log = self.pods.logs(name, &LogParams::default()).await;
         let log = log.unwrap_or_else(|error| error.to_string());
-        let is_own = |line: &&str| !line.starts_with("WARN network: ");
+        let hints = ["WARN network: ", "euston: optimised code is ready"];
+        let is_own = |line: &&str| !hints.iter().any(|hint| line.starts_with(hint));
         log.split_inclusive('\n').filter(is_own).collect()
     }
 
